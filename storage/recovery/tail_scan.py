@@ -86,7 +86,7 @@ class TailScan:
 
     @property
     def gap_offset(self) -> int:
-        """The end of a gap in the offsets that a power cut may have kept out of the manifest, or 0."""
+        """The end of an offset gap that the manifest may lack after a power cut, or 0."""
         is_clean = self._survey.circumstances.stop is StopState.CLEAN
         return self._gap_end if self._gap_end > self.epochs.recovery_point and not is_clean else 0
 

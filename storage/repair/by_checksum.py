@@ -1,8 +1,13 @@
-"""Restores damaged blocks from batches that their checksums prove to be the original ones.
+"""Repairs damaged blocks of a segment with batches from another copy, verified by block checksums.
 
-The checksums count only if they lead to the manifest's digest (segments/blocks.py). A proof
-therefore needs neither the topic's `cleanup.policy` nor the history of either log. The segment
-receives its old bytes at their old place, and keeps its checksums.
+A *block* is about 32 KiB of a segment's batches, with one checksum. The caller reads the damaged
+blocks, and fetches their batches from elsewhere. If the patched blocks match their checksums, they
+are *proven* to be the original bytes.
+
+Block checksums are used only if the last one equals the segment's checksum in the log's manifest
+file (segments/blocks.py). So the repair does not depend on the topic's `cleanup.policy`, or on how
+far either log was compacted. The segment receives its original bytes at their original position,
+and keeps its checksums.
 """
 
 from __future__ import annotations
@@ -37,12 +42,12 @@ class DamagedBlocks:
     outside: Sequence[Damage]
     """All other damage of the segment."""
     differing: Damage
-    """The blocks from the first to the last that differs from its checksum. A walk can also blame
-    a batch in an intact block, which then needs no copy.
+    """The blocks from the first to the last that differs from its checksum. The batch-by-batch
+    check can also mark a batch in an intact block as damaged. Such a batch need not be fetched.
     """
 
     def proven(self, copies: Sequence[tuple[Damage, bytes]]) -> bytes | None:
-        """Return the blocks with each copy in the place of its part.
+        """Return the blocks' bytes, with each damaged part replaced by its batches from `copies`.
 
         Returns None unless the result matches the checksum.
         """
@@ -145,7 +150,8 @@ async def restore(log: Log, blocks: DamagedBlocks, proven: bytes) -> Damage | No
     wrong = await asyncio.to_thread(_wrong_batches, blocks, proven)
     if not segment.is_unchanged(blocks.changes):
         return None
-    # The checksum is more exact than the walk, which can blame a neighbour of a wrong offset.
+    # Replace the marked range with the range that really differs. The batch-by-batch check is less
+    # exact: if a base offset is corrupt, it may have marked the neighbouring batch.
     marked = wrong
     if wrong.position + wrong.size > segment.size:
         marked = replace(wrong, end_offset=segment.next_offset, size=segment.size - wrong.position)

@@ -1,9 +1,16 @@
-"""Puts intact batches in the place of a damaged range, or of a part of it.
+"""Replaces a damaged range of a log, or a part of it, with intact batches from another copy.
 
-Batches of the same size are written in place, and so are those that continue a shortened file. A
-crash then leaves damage where there was damage. Otherwise the segment is copied to `N.log.cleaned`
-and synced, its sparse indexes are removed, and one rename replaces it. A crash leaves the old file
-or the new one. What stays damaged becomes a placeholder, which contains the old bytes.
+A *damaged range* is a span of offsets whose bytes are corrupt or missing. There are two ways to
+write the batches:
+
+- In place, if they have the size of the damaged bytes, or continue a file that was cut short. A
+  crash during the write affects only bytes that were already damaged.
+- Otherwise the segment is copied to `N.log.cleaned` and synced, its sparse indexes are removed, and
+  one rename replaces it. A crash leaves the old file or the new one.
+
+In the copy, offsets that stay damaged become a *placeholder*: a deliberately invalid batch that
+wraps the old bytes. If no intact copy exists, an operator can *give up* the range, which fills its
+offsets with empty batches. A *marker* is the batch that commits or aborts a transaction.
 """
 
 from __future__ import annotations
@@ -60,9 +67,11 @@ class SegmentTooLarge(ProtocolError):
 
 
 def may_be_compacted(log: Log, offset: int) -> bool:
-    """Whether the log's policy or its own history explains a gap at `offset`.
+    """Whether compaction can explain a gap at `offset`, by the log's policy or an earlier
+    compaction.
 
-    False proves nothing, since a copy inherits the gaps of a log but not its history.
+    A gap is possible even if this returns False. A replica that copied a compacted log has the
+    gaps, but no record of that compaction.
     """
     return log.config.compacts or offset < log.rewrites.clean_offset
 
@@ -82,7 +91,7 @@ async def read_damaged_bytes(log: Log, damage: Damage, bytes_max: int) -> bytes:
 async def repair(
     log: Log, base_offset: int, end_offset: int, batches: Buffer, *, keeps_bytes: bool = False
 ) -> bool:
-    """Replace [`base_offset`, `end_offset`) of one range with all that an intact copy has there.
+    """Replace [`base_offset`, `end_offset`) of one damaged range with an intact copy's `batches`.
 
     Set `keeps_bytes` if the range is given up: its old bytes are then kept in a file. Returns False
     if the range has changed, or if a compaction is under way. Raises CORRUPT_MESSAGE if the batches
@@ -91,7 +100,8 @@ async def repair(
     segment, damage = _find_damage(log, base_offset, end_offset)
     if damage is None or log.rewrites.is_running or damage.end_offset > log.written_end_offset:
         return False
-    if base_offset <= log.log_start_offset:  # no replica has to keep what lies below
+    # The other replica may have deleted the records below the log start.
+    if base_offset <= log.log_start_offset:
         base_offset = damage.base_offset
     log.rewrites.is_running = True
     try:
@@ -137,6 +147,8 @@ def _is_unreplayed(log: Log, damage: Damage) -> bool:
 
 
 class _Repair:
+    """One attempt to replace the offsets [`base_offset`, `end_offset`) of a damaged range."""
+
     def __init__(
         self, log: Log, segment: Segment, damage: Damage, base_offset: int, end_offset: int
     ) -> None:
@@ -200,8 +212,10 @@ class _Repair:
             else:
                 continue
             self._max_timestamp, offset = max(self._max_timestamp, header.max_timestamp), end
-        # Within a segment, a gap needs no batch. Without one the size may stay the same. In a
-        # compacted log, that batch could also begin inside a batch that other replicas still have.
+        # If the copy ends below `end_offset`, an empty batch can fill the rest. Within a segment a
+        # gap is allowed, so leave that batch out where possible. The repair may then keep its size
+        # and be written in place. In a compacted log, the empty batch could also begin inside a
+        # batch that other replicas still have.
         is_inner = end_offset == self._damage.end_offset < self._segment.next_offset
         may_have_gap = is_inner and (bool(parts) or self._may_be_compacted)
         if offset < end_offset and (self._is_before_damage or not may_have_gap):
@@ -221,7 +235,8 @@ class _Repair:
         )
         if not is_unknown and fits_epochs(self._epochs, header.leader_epoch, header.base_offset):
             return
-        # Epochs that were derived without these batches are known only for their neighbours.
+        # The log's epochs may have been derived while these batches were unreadable. Accept any
+        # epoch between the epochs of the intact neighbours, and correct the log's epochs.
         epochs = LeaderEpochCache(self._epochs)
         lowest = epochs.epoch_at(header.base_offset - 1) or 0
         if not lowest <= header.leader_epoch <= _epoch_at(self._epochs, self._damage.end_offset):
@@ -278,7 +293,7 @@ class _Repair:
             return False
         if not is_as_before:
             log.facts.forget_checksums(segment)
-        log.queue_change(write)  # a truncation must not overtake it
+        log.queue_change(write)  # queued, so that a later truncation cannot run before this write
         await asyncio.to_thread(log.flush)
         if outcomes and (error := outcomes[0]) is not None and error.errno != errno.EIO:
             raise error
@@ -377,8 +392,8 @@ async def give_up(
     """Accept the loss of a damaged range, and fill its offsets with batches without records.
 
     The old bytes are kept in a file. Transactions that ended in the range get their markers again.
-    If the range was never replayed, their outcome is `marker`, by default an abort. The result and
-    the errors are those of `repair`.
+    If the producer state was rebuilt without the range, their outcome is unknown, and `marker`
+    decides it (by default an abort). The result and the errors are those of `repair`.
     """
     segment, damage = _find_damage(log, base_offset, end_offset)
     if damage is None or log.rewrites.is_running:
@@ -412,15 +427,16 @@ async def _with_deleted_part(
 ) -> Buffer | None:
     """Return `batches`, preceded by empty batches for the damaged offsets below the log start.
 
-    A replay still reads these offsets, so the transactions that ended there need their markers.
-    Returns None if the log has changed.
+    A rebuild of the producer state still reads these offsets, so the transactions that ended there
+    need their markers. Returns None if the log has changed.
     """
     first, end = damage.base_offset, min(damage.end_offset, log.log_start_offset)
     if batches:
         end = min(end, int.from_bytes(batches[:8]))
     if end <= first:
         return batches
-    log.checkpointer.note()  # after a crash, readers must not find these offsets without records
+    # Save the log start first, or a crash would expose the empty batches to readers.
+    log.checkpointer.note()
     await asyncio.to_thread(log.checkpointer.commit)
     markers = await _rebuild_lost_markers(
         log, segment, replace(damage, end_offset=end), is_commit=False
@@ -445,9 +461,9 @@ async def with_needed_markers(
 ) -> bytes | None:
     """Add markers to a copy whose source has removed some. Returns None if the log has changed.
 
-    The source removes a marker once its own log has no batch of the transaction. This log may still
-    have such a batch, whose transaction would stay open for ever. Nothing is added if the outcomes
-    are unknown.
+    Compaction on the source replica removes a marker once that replica has no batch of the
+    transaction. This log may still have such a batch, and without the marker its transaction would
+    stay open for ever. Nothing is added if the outcomes are unknown.
     """
     segment, damage = _find_damage(log, base_offset, end_offset)
     if damage is None:

@@ -1,12 +1,15 @@
 """Saves what is left of a log whose files somebody removed while it is open.
 
 A removed file stays readable until its descriptor is closed, and appends to it succeed. Without a
-check, the broker would acknowledge records that its next start cannot find. So it writes the open
-segments to their old places, and treats the log as damaged. If another replica leads, the log is
-copied again. Otherwise the next start opens it, from its oldest segment that was open on.
+check, the broker would acknowledge records that its next start cannot find. So the broker checks
+that the active segment's file exists. If it does not, the broker copies the open segments back to
+their paths, and treats the log as damaged. If another replica leads, the log is copied again.
+Otherwise the next start opens the log, which then begins with the oldest segment that was still
+open.
 
-That check covers the active segment. A scrub also finds other open segments whose file was removed
-or replaced, and writes them again while the log keeps serving.
+An open file is *detached* if its path was removed or refers to another file. The *scrub*, a
+periodic read of all logs, finds the detached files of the other segments. It copies them back while
+the log keeps serving.
 """
 
 from __future__ import annotations
@@ -65,7 +68,11 @@ def find_removed_by_path(vfs: Vfs, paths: Mapping[Log, str]) -> list[Log]:
 
 
 def is_detached(vfs: Vfs, segment: Segment) -> bool:
-    """Whether the segment's open file has lost its name. Blocks. Queued renames also cause that."""
+    """Whether the segment's path is gone, or refers to another file than the open one. Blocks.
+
+    The result can also be True for a healthy segment while one of the log's own renames is still
+    queued. Run the log's write queue first to exclude that case.
+    """
     if (file := segment.files.log) is None or not segment.size or not segment.files.is_created:
         return False
     if not vfs.exists(path := segment.file_path(names.LOG_SUFFIX)):
@@ -93,7 +100,8 @@ async def rewrite_detached_file(log: Log, segment: Segment) -> bool:
     vfs, changes, path = log.vfs, segment.changes, segment.file_path(names.LOG_SUFFIX)
 
     def write(target: VfsFile) -> Segment:
-        if vfs.exists(path):  # it may be another segment's only file
+        # Keep the file at that path: it may be the only copy of another segment.
+        if vfs.exists(path):
             other = vfs.open(path, OpenMode.READ)
             keeper = CutFileWriter(vfs, log.folder, log.clock.timestamp_ms(), ())
             keeper.copy(other, 0, other.size(), segment.base_offset, names.REPLACED_SUFFIX)
@@ -130,7 +138,10 @@ class RemovedFilesRescue:
         self._copies: dict[Segment, VfsFile] = {}
 
     def copy(self) -> None:
-        """Write what the open segments have and their copies lack. The log may grow meanwhile."""
+        """Append to each copy the bytes of its open segment that it still lacks.
+
+        The log may grow meanwhile.
+        """
         vfs, log = self._vfs, self._log
         try:
             vfs.mkdirs(log.folder)

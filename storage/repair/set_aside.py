@@ -1,6 +1,8 @@
 """Reads batches from folders that end in -stray, -damaged or -diverged. Everything here blocks.
 
-Such a folder is never opened as a log and never changed. Any of its files may be damaged.
+Such a folder is *set aside*: it is a former replica that the broker renamed out of use instead of
+deleting it. A repair can take batches from it. The folder is never opened as a log and never
+changed. Any of its files may be damaged.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ _INDEX_ENTRY: Final = struct.Struct(">II")
 def set_aside_folders(
     vfs: Vfs, directories: Iterable[LogDirectory], topic_id: Uuid, partition: int
 ) -> Iterator[str]:
-    """Yield the paths of a partition's folders. Skips what cannot be read."""
+    """Yield the paths of a partition's set-aside folders. Unreadable folders are skipped."""
     for directory in directories:
         entries: list[str] = []
         if not (directory.offline or directory.is_hanging):
@@ -64,7 +66,7 @@ def _find_scan_start(
 ) -> tuple[int, int]:
     """Return the position and base offset of a batch before `offset`.
 
-    Returns the segment's start if the index names no such batch.
+    Returns the segment's start if the offset index has no valid entry for such a batch.
     """
     with (
         contextlib.suppress(OSError, DecodeError, struct.error),

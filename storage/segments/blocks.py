@@ -1,8 +1,10 @@
-"""The checksums of a segment's blocks. A block that matches needs no walk over its batches. Pure.
+"""The checksums of a segment's blocks. Pure.
 
-A *block* is whole batches, of about 32 KiB. Each *boundary* between blocks has the CRC-32C
-of all bytes of the segment before it. So one pass checks any run of blocks, and the last boundary
-identifies the whole segment. The manifest has that CRC, and thereby anchors the others.
+A *block* is about 32 KiB of whole batches. If a block matches its checksum, its batches need not be
+checked one by one. Each *boundary* between blocks has the CRC-32C of all bytes of the segment
+before it. So any sequence of blocks can be checked in one pass, by continuing the CRC of its first
+boundary. The last boundary has the CRC of the whole segment. The log's manifest file stores that
+CRC too, and saved boundaries are used only if they agree with it.
 
 The encoding, little endian:
 
@@ -24,7 +26,10 @@ from storage.vfs import Buffer
 KEEP_GIL: Final = 0
 """The `gil_release_mode` with which crc32c does not release the GIL."""
 UNKNOWN_TIMESTAMP: Final = -2
-"""The timestamp of a first block that replaces blocks which are lost, or were never saved."""
+"""If a segment's boundaries are lost or were never saved, all its bytes become one block.
+
+This value in `max_timestamp` marks such a block.
+"""
 _CELLS_PER_BOUNDARY: Final = 4
 _POSITION_COLUMN, _OFFSET_COLUMN = 0, 1
 _BOUNDARY_BYTES: Final = 8 * _CELLS_PER_BOUNDARY
@@ -32,7 +37,11 @@ _CRC_BYTES: Final = 4
 
 
 class BlockBoundary(NamedTuple):
-    """Describes the bytes before `position`. Their last batch ends below `offset`."""
+    """A boundary at the byte `position`.
+
+    `offset` is the offset after the preceding batch. `crc` and `max_timestamp` cover all bytes of
+    the segment before `position`.
+    """
 
     position: int
     offset: int
@@ -58,7 +67,7 @@ class BlockChecksums:
 
     @property
     def lost_bytes(self) -> int:
-        """The size of the first block, if it has UNKNOWN_TIMESTAMP."""
+        """How many bytes at the segment's start have lost their boundaries (UNKNOWN_TIMESTAMP)."""
         first = self._boundary(min(len(self), 1))
         return first.position if first.max_timestamp == UNKNOWN_TIMESTAMP else 0
 

@@ -1,4 +1,4 @@
-"""Walks over the batches of a segment, checks each, and finds where damage begins and ends.
+"""Reads and checks the batches of a segment in order (a *walk*), and finds the extent of damage.
 
     field                    is checked against
     from byte 21 on          the CRC
@@ -6,13 +6,14 @@
     base offset              the end of the batch before; after a gap, the start of the next one
     leader epoch             the log's leader epochs; during recovery, the neighbours
 
-A walk cannot see one fault: an offset that moves its batch within a gap of compaction, so that it
-overlaps no neighbour. Its records keep their content and their order. saved_offsets.py finds it.
+Compaction leaves *gaps* between the offsets of batches. A walk cannot detect a corrupt base offset
+that still lies within such a gap, because the batch then overlaps no neighbour. The records of that
+batch keep their content and their order. saved_offsets.py detects this fault.
 
 The end of damage is found from the length of the damaged batch, or from a length that differs by
-one bit and fits the CRC. Otherwise the bytes are searched. A record's value may contain batches, so
-a match counts only if batches follow it up to an index entry, to the end of the file, or for more
-bytes than a batch may have.
+one bit and fits the CRC. Otherwise the following bytes are searched for a valid batch. A record's
+value may itself contain batches, so a match is accepted only if further batches follow it up to an
+index entry, to the end of the file, or for more bytes than a batch may have.
 """
 
 from __future__ import annotations
@@ -175,15 +176,18 @@ class BatchWalker:
         self.following: BatchHeader | None = None
         """The first header of the next segment, for the check of leader epochs by neighbours."""
         self.recovery_point: int | None = None
-        """The recovery point, which is set only during recovery. Any bytes may follow the batch
-        that ends there.
+        """The offset below which the log was synced.
+
+        It is set only during recovery. After a power cut, arbitrary bytes may follow the batch that
+        ends at this offset.
         """
         self._epochs = epochs
         self._compacts = compacts
         self._batch_bytes_max = max(batch_bytes_max, BATCH_BYTES_DEFAULT)
         self._window_bytes = window_bytes
         self._window, self._window_start = memoryview(b""), 0
-        self._checked_window: memoryview | None = None  # it had all bytes of the last batch
+        # The read buffer, if it contained the whole batch that was checked last.
+        self._checked_window: memoryview | None = None
         self._summed_bytes = 0
         self._position_limit = size  # where the next known damage begins, or the file ends
         self._offset_limit = 0
@@ -200,8 +204,9 @@ class BatchWalker:
         """Yield (position, header or damage) from the batch boundary `position` on, where `offset`
         is next.
 
-        New damage raises Suspicion, unless `resolves` is set. Damage that reaches an unknown end
-        has no offsets.
+        New damage raises SuspectedDamage. With `resolves`, the walk instead finds the end of the
+        damage, yields it, and continues. If the damage reaches the end of the file and `end_offset`
+        is None, its range of offsets is empty.
 
         With `is_quick`, a large batch is not read if the next batch confirms its offsets and its
         size. Its other fields are then unchecked. `leader_epoch` is the epoch of the previous
@@ -217,7 +222,8 @@ class BatchWalker:
             offset_limit = self._offset_limit = known.base_offset if known else end_offset
             expected_epoch, epoch_end = None, 0
             while offset < offset_limit and (position < limit or self.end_offset is not None):
-                # The usual batch is in the window, and continues the one before in all respects.
+                # Fast path: the batch is in the read buffer, has the expected offset, and has the
+                # same leader epoch as the previous batch.
                 window, start = self._window, position - self._window_start
                 if 0 <= start <= len(window) - HEADER_SIZE:
                     header = BatchHeader(*unpack(window, start))
@@ -350,7 +356,7 @@ class BatchWalker:
 
     def _is_compaction_gap(self, position: int, header: BatchHeader, offset: int) -> bool:
         """Whether compaction explains that the batch begins above `offset`."""
-        # The next batch may be damaged too. Its offset counts even if its header is not valid.
+        # The next batch may be damaged too. Use its base offset even if its header is not valid.
         end = position + header.size
         if next_header := self.unchecked_header_at(end) if end < self._position_limit else None:
             if offset + header.last_offset_delta < next_header.base_offset < header.next_offset:
@@ -364,7 +370,8 @@ class BatchWalker:
         next_header = self._header_at(end)
         if self._compacts or not next_header or next_header.base_offset != header.next_offset:
             return True
-        # A misdirected write can leave whole batches, after which the offsets fall back.
+        # A write that the disk put in the wrong place can leave valid batches with higher offsets.
+        # After such batches, the offsets decrease again, so look ahead for that.
         end = position + _MISDIRECTED_BYTES_MAX
         while (
             next_header is not None
@@ -388,7 +395,8 @@ class BatchWalker:
     def _is_plausible_epoch(self, end: int, header: BatchHeader, previous_epoch: int) -> bool:
         if header.leader_epoch <= previous_epoch:
             return header.leader_epoch == previous_epoch
-        # The next batches may be damaged too. Believe what needs the fewest wrong epochs.
+        # The epoch rises, and the next batches may be damaged too. Accept the new epoch if that
+        # leaves fewer batches with a wrong epoch than rejecting it.
         claimed, later_epochs = header.leader_epoch, list[int]()
         for leader_epoch in islice(self._epochs_from(end), _EPOCH_LOOK_AHEAD_BATCHES):
             later_epochs.append(leader_epoch)
@@ -475,7 +483,8 @@ class BatchWalker:
         torn = self._header_at(start) if self.end_offset is None else None
         if torn and start + torn.size <= self.size:
             torn = None
-        # Values full of false headers must not make this quadratic.
+        # Limit the bytes whose CRC is computed. Otherwise record values full of false headers would
+        # make this search quadratic.
         summed_max = self._summed_bytes + 64 * self._batch_bytes_max
         position = start + 1
         while (

@@ -1,8 +1,13 @@
 """Checks a slice of a log piece by piece, without keeping its bytes or waiting for the disk.
 
 A fetch checks its slices before it responds, and then sends them from the page cache. So a response
-that waits for its client uses no memory. The check counts for `FRESH_MS`, as an append does. After
-that, the sender checks the rest again (broker/api/network/transfer.py).
+that waits for its client uses no memory. Batches may be sent for `FRESH_MS` after their check or
+their append. If sending takes longer, the sender checks the unsent rest again
+(broker/api/network/transfer.py).
+
+A *slice* is a byte range of a segment's file that contains whole batches. A *piece* is the part of
+a slice that is checked in one step. A *block* is about 32 KiB of a segment's batches, with one
+checksum. Whole blocks are checked by that checksum, and other bytes batch by batch.
 """
 
 from __future__ import annotations
@@ -24,8 +29,8 @@ from storage.segments.slices import FRESH_MS, LogSlice
 from storage.vfs import Buffer, NotCached, read_cached_into, run_from_page_cache
 
 PIECE_BYTES: Final = 128 * 1024
-"""The largest size of a piece, unless one batch is larger. A walk over a piece of the smallest
-batches takes about 2 ms.
+"""The largest size of a piece, unless one batch is larger. Checking a piece of the smallest batches
+takes about 2 ms.
 """
 INLINE_PIECE_BYTES_MAX: Final = 2 * 1024 * 1024
 """A larger piece is checked by a thread."""
@@ -94,7 +99,8 @@ class SliceCheck:
             raise DamagedBatch(
                 f"{final_path(log_slice.file.path)} is cut short at offset {self._offset}"
             )
-        # A piece ends with a header. If batches have equal sizes, nothing else is read twice.
+        # Choose the size of the next piece: whole batches plus the following header, which gives
+        # the next batch size. If all batches have the same size, only that header is read twice.
         size = min(PIECE_BYTES, self._end - end)
         if size == PIECE_BYTES and (aligned := self._block_aligned_size(end)) > 0:
             size = aligned
@@ -155,9 +161,11 @@ class SliceCheck:
 
 
 def check_slice(log_slice: LogSlice) -> CheckedSlice:
-    """Check a slice, with pauses. Raises DamagedBatch and OSError.
+    """Check a slice, and let the event loop run between pieces. Raises DamagedBatch and OSError.
 
-    Outside a `Work`, this raises TooLong instead of waiting for a thread.
+    A piece that is large or not in the page cache is read by a thread. Only a caller that runs as a
+    `Work` (synchronous code that can be paused) can wait for that thread. For any other caller,
+    this raises TooLong.
     """
     check = SliceCheck(log_slice)
     while not check.is_done:

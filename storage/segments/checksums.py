@@ -3,6 +3,13 @@
 Checksums are computed only from checked batches in memory. `N.checksums` has the blocks of a
 segment that is larger than one block. It is written in place with the indexes. If it is lost, torn
 or outdated, readers walk over the batches, and the next scrub writes it again.
+
+The *digest* is the checksum of the whole segment, which the log's manifest file stores as part of
+the segment's *content* (`SegmentContent`). An older segment has only a *digest of headers*, and no
+blocks (entries.py). A *block* is about 32 KiB of a segment's batches, with one checksum. A *walk*
+reads and checks a segment's batches one by one. A *scrub* is the periodic read of all logs that
+looks for damage. A *run* is a sequence of batches of one leader epoch, which a checksum has already
+verified and which are appended together.
 """
 
 from __future__ import annotations
@@ -24,8 +31,10 @@ from storage.segments.segment_files import SegmentFiles
 from storage.vfs import Buffer, OpenMode, Vfs, VfsFile, write_all
 
 BLOCK_BYTES = 32 * 1024
-"""A block ends with the batch that reaches this size. A reader walks the parts of blocks at both
-ends of its slice, so larger blocks would cost time, and smaller ones memory."""
+"""A block ends with the batch that reaches this size. A reader checks the partial blocks at both
+ends of its read batch by batch. Larger blocks would therefore cost more time, and smaller blocks
+more memory.
+"""
 _FILE_BYTES_MAX = 64 << 20
 
 
@@ -78,11 +87,14 @@ class RunningChecksums:
         if self.blocks is None:
             self.digest = (self.digest + header_digest(header)) & DIGEST_MASK
         else:
-            self.digest = crc32c(batch, self.digest, KEEP_GIL)  # `checksum`, without its call
+            self.digest = crc32c(batch, self.digest, KEEP_GIL)  # `checksum`, inlined to save a call
         self._advance(header.size, header, header, header.max_timestamp)
 
     def add_bytes(self, part: Buffer) -> None:
-        """Add a part of a batch that is too large for the memory. `add` follows, without bytes."""
+        """Add a part of a batch that is too large to keep in memory.
+
+        After the last part, call `add` with the header and empty bytes.
+        """
         if self.blocks is not None:
             self.digest = checksum(part, self.digest)
 
@@ -158,7 +170,7 @@ class SegmentChecksums:
         self._base_offset = base_offset
         self._sums: RunningChecksums | None = None
         self._stored: _StoredContent | None = None
-        """It describes the segment for as long as `_sums` is not loaded."""
+        """The recorded content, which describes the segment until `_sums` is loaded."""
         self._saved: _SavedBlocks | None = None
 
     @property

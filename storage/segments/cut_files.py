@@ -5,8 +5,11 @@
     TIMESTAMP-OFFSET.given-up   a range that the operator gave up
     TIMESTAMP-OFFSET.replaced   a file that was not the segment that its name claimed
 
-The files are in the log's folder. Those of the newest CUT_EVENTS_KEPT timestamps of each kind stay.
-Only the operator removes the last two kinds.
+An operator *gives up* a damaged range by accepting the loss of its records.
+
+The files are in the log's folder, and all files of one recovery share a timestamp. Of the .torn and
+of the .cut files, those with the newest CUT_EVENTS_KEPT timestamps are kept. The .given-up and
+.replaced files are never removed automatically.
 """
 
 from __future__ import annotations

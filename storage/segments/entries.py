@@ -1,10 +1,10 @@
-"""What a manifest records about one segment. Pure.
+"""What a log's manifest, the file that lists its segments, records about one segment. Pure.
 
 Kafka's CRC covers neither a batch's offset, nor its length, nor its leader epoch, and says nothing
 about the log to which the batch belongs. The *digest* of a segment covers all of these. From
-`metadata.version` 30 on, it is the CRC-32C of all its bytes (blocks.py). A segment from before has
-a *digest of headers*: the sum, modulo 2**32, of the CRC-32C of these fields of each batch, big
-endian:
+`metadata.version` 30 on, it is the CRC-32C of all its bytes (blocks.py). A segment that was begun
+at a lower version has a *digest of headers*: the sum, modulo 2**32, of the CRC-32C of these fields
+of each batch, big endian:
 
     base offset int64 | size uint32 | leader epoch int32 | CRC uint32
 """
@@ -65,8 +65,10 @@ class SegmentEntry(NamedTuple):
     base_offset: int
     end_offset: int
     content: SegmentContent | None = None
-    """The segment's content. It is None after an import or a repair, until all batches have been
-    read.
+    """The segment's expected size and checksums.
+
+    It is None after a repair, or after the log has received its first manifest, until all batches
+    have been read.
     """
     transactions: TransactionIndexChecksum | None = None
     """The checksum of the transaction index, or None if it is unknown.

@@ -5,7 +5,8 @@ an epoch begin at its start offset. They end where the next entry begins, or at 
 newest entry may start at the log end: a leader notes its epoch before it appends (SAFETY.md, rule
 5).
 
-The cache is built from the log's batch headers. LMDB holds a copy, so that a start is quick.
+The cache is built from the log's batch headers. The broker's checkpoint database (LMDB) stores a
+copy, so that a start need not read all headers.
 """
 
 from __future__ import annotations
@@ -83,7 +84,9 @@ class LeaderEpochCache:
     def lower_to(self, leader_epoch_max: int) -> None:
         """Replace the epochs above `leader_epoch_max`, which were read from damaged batches.
 
-        Each becomes the lowest fitting epoch that differs by one bit, or else the previous epoch.
+        The likely cause is one flipped bit. So each such epoch becomes the lowest value that
+        differs from it in one bit, and lies between the previous epoch and `leader_epoch_max`. If
+        there is no such value, it becomes the previous epoch.
         """
         too_high = [entry for entry in self.entries if entry.leader_epoch > leader_epoch_max]
         self._set(self.entries[: len(self.entries) - len(too_high)])

@@ -3,9 +3,10 @@
     .index       relative offset int32 | position int32             8 bytes, big endian
     .timeindex   timestamp int64 | relative offset int32           12 bytes, big endian
 
-An offset entry names the *last* offset of the batch at `position`, as in Kafka. A time entry holds
-the largest timestamp so far, and the last offset of the batch that contains it. Relative offsets
-count from the segment's base offset. All columns grow strictly.
+An offset entry contains the *last* offset of the batch at `position`, as in Kafka. A time entry
+holds the largest timestamp so far, and the last offset of the batch that contains it. Relative
+offsets count from the segment's base offset. Both fields increase strictly from one entry to the
+next.
 
 The active segment's indexes live in memory, and `flush` saves them. A segment that gets no more
 appends is searched on disk, with a few small reads for each lookup, so that cold segments use no

@@ -6,6 +6,9 @@
 | active, after a clean stop | `open_indexes` |
 | active, after a crash | `resume_indexes`, and then a scan of the rest |
 | with damaged or outdated indexes | `rebuild_indexes` |
+
+A *sealed* segment receives no more appends. A *walk* reads and checks a segment's batches one by
+one. The *index point* is the offset below which the index entries are saved and synced.
 """
 
 from __future__ import annotations
@@ -117,9 +120,11 @@ def open_indexes(segment: Segment) -> WalkedTail:
 
 
 def resume_indexes(segment: Segment, size: int, index_point: int) -> WalkedTail:
-    """Note the batches below `index_point` from the saved indexes, without reading them all.
+    """Restore the segment's size, offsets and indexes up to `index_point` from the saved indexes.
+    Only the batches from the last index entry below that point on are read.
 
-    `size` is that of the file. If the indexes do not fit it, no batch is noted.
+    `size` is the size of the file. If the indexes contradict the file, the segment is left empty,
+    so that the caller scans all of it.
     """
     walked = WalkedTail()
     try:
@@ -172,7 +177,7 @@ def use_saved_indexes(segment: Segment, index_interval_bytes: int) -> None:
 def _walk_from_entry(
     segment: Segment, entry: OffsetEntry | None, size: int
 ) -> Iterator[LocatedHeader]:
-    """Walk over the batches from an offset index entry on. Raises Suspicion at damage."""
+    """Walk over the batches from an offset index entry on. Raises SuspectedDamage at damage."""
     batches = BatchWalker(
         segment.file, size, segment.base_offset, None, window_bytes=SMALL_READ_BYTES
     )

@@ -1,8 +1,12 @@
 """Finds the batch of an offset, a byte or a time in one segment, through its sparse indexes.
 
 An index has no checksum, so each entry is compared with the batch to which it points. `locate`,
-`boundary_before` and `time_floor` are brief, and raise Suspicion at a contradiction. `walk_from`
-and `find_walk_start` step back to an entry that is right, however long the walk then is.
+`boundary_before` and `time_floor` read only a few batches, and raise SuspectedDamage if an entry is
+wrong. `walk_from` and `find_walk_start` instead try earlier entries until one is correct, even if
+many batches must then be read.
+
+A *walk* reads and checks a segment's batches one by one. A *boundary* is the byte position between
+two batches. A *damaged range* is a span of offsets whose bytes are corrupt or missing.
 """
 
 from __future__ import annotations
@@ -48,8 +52,8 @@ class TimeFloor(NamedTuple):
 def locate(segment: Segment, offset: int) -> LocatedHeader:
     """Return (position, header) of the first batch that ends above `offset`.
 
-    The batch contains `offset`, unless compaction removed that record. Its offsets, size and
-    leader epoch are checked. Raises Suspicion or KnownDamage.
+    The batch contains `offset`, unless compaction removed that record. Its offsets, size and leader
+    epoch are checked. Raises SuspectedDamage or KnownDamage.
     """
     for position, header in _walk_from_index(segment, segment.indexes.offsets.floor, offset):
         if header.next_offset > offset:
@@ -62,7 +66,7 @@ def locate(segment: Segment, offset: int) -> LocatedHeader:
 def boundary_before(segment: Segment, limit: int) -> BatchBoundary:
     """Return the start of the batch that contains the byte `limit`, or the segment's end.
 
-    Raises Suspicion.
+    Raises SuspectedDamage.
     """
     for position, header in _walk_from_index(
         segment, segment.indexes.offsets.floor_position, limit
@@ -73,7 +77,7 @@ def boundary_before(segment: Segment, limit: int) -> BatchBoundary:
 
 
 def boundary_at(segment: Segment, offset: int) -> BatchBoundary:
-    """Return the boundary after the batches and ranges wholly below `offset`."""
+    """Return the boundary after the batches and damaged ranges wholly below `offset`."""
     end, end_offset = 0, segment.base_offset
     for position, item in walk_from(segment, offset - 1, is_quick=True):
         if item.next_offset > offset:
@@ -90,8 +94,8 @@ def time_floor(segment: Segment, timestamp: int | None, end_offset: int) -> Time
     """Return where a search for `timestamp` begins. With None, the search is for the largest
     timestamp below `end_offset`.
 
-    A batch cannot prove that its index entry is right, so the search begins one entry earlier.
-    Raises Suspicion.
+    A time index entry claims that no earlier batch has a larger timestamp, and its own batch cannot
+    confirm that. So the search begins one entry earlier. Raises SuspectedDamage.
     """
     index = segment.indexes.times
     try:
@@ -113,7 +117,10 @@ def time_floor(segment: Segment, timestamp: int | None, end_offset: int) -> Time
 
 
 def walk_from(segment: Segment, offset: int, *, is_quick: bool = False) -> BatchWalk:
-    """Walk from a boundary at or below `offset`, and add the damage on the way. Blocks."""
+    """Walk from a boundary at or below `offset`, and record any damage found in the segment.
+
+    Blocks.
+    """
     batches = segment.batches(SMALL_READ_BYTES if is_quick else LARGE_READ_BYTES)
     start = find_walk_start(segment, batches, offset)
     for position, item in batches.walk(*start, resolves=True, is_quick=is_quick):
@@ -135,7 +142,7 @@ def load_first_timestamp(segment: Segment) -> int | None:
 
 
 def find_walk_start(segment: Segment, batches: BatchWalker, offset: int) -> BatchBoundary:
-    """Return a boundary at or below `offset`, whatever is damaged."""
+    """Return a boundary at or below `offset`, even if index entries or batches are damaged."""
     with contextlib.suppress(DecodeError):
         for _ in range(_STEPS_BACK_MAX if offset > segment.base_offset else 0):
             entry = segment.indexes.offsets.floor(offset)
@@ -166,7 +173,7 @@ def boundary_of_entry(
 def _walk_from_index(
     segment: Segment, floor: Callable[[int], OffsetEntry | None], key: int
 ) -> BatchWalk:
-    """Walk briefly from the index entry `floor(key)` on. Raises Suspicion."""
+    """Walk briefly from the index entry `floor(key)` on. Raises SuspectedDamage."""
     batches, entry, start = segment.batches(SMALL_READ_BYTES), None, None
     with contextlib.suppress(DecodeError):
         entry = floor(key)

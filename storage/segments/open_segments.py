@@ -1,4 +1,10 @@
-"""Bounds the descriptors that sealed segments use, however many segments a log has."""
+"""Bounds the descriptors that sealed segments use, however many segments a log has.
+
+A *sealed* segment receives no more appends. Its files are opened when it is read, and closed in two
+ways. `trim` closes the longest-open segments when too many are open. In addition, the logs that
+have open segments are *release candidates*: a periodic call of their `release_cold` closes the
+segments that nobody has read since the previous call.
+"""
 
 from __future__ import annotations
 

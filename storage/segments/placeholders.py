@@ -1,4 +1,10 @@
-"""Builds the empty batches that fill the offsets whose records a replica lacks. Pure."""
+"""Builds the empty batches that fill the offsets whose records a replica lacks. Pure.
+
+There are two kinds. A *placeholder* has a deliberately wrong CRC, so its offsets stay marked as
+damaged until a repair supplies their records. A *given-up* batch is valid. It is written when an
+operator accepts that the records are lost,
+and also for damaged offsets below the log start offset.
+"""
 
 from __future__ import annotations
 

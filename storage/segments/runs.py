@@ -1,10 +1,13 @@
 """Scans many verified batches at once for a follower's append, without an object for each. Pure.
 
 A *run* is whole batches of one leader epoch whose bytes a checksum has checked. One pass over their
-headers finds the few that matter: those for the sparse indexes, the last ones of each producer, and
-the first batch and the marker of each transaction. So a copy derives its indexes and producers from
-the same bytes that it writes, and they are right after every append. A crash or a new leader finds
-nothing provisional.
+headers finds the few batches that need further work: the batches for the sparse indexes (the
+*marks*), the last batches of each producer, and the first batch and the marker of each transaction.
+The follower thus derives its indexes and its producer state from the same bytes that it writes.
+Both are complete after every append, so nothing has to be rebuilt later, after a crash or when the
+follower becomes the leader.
+
+A *block* is about 32 KiB of a segment's batches, with one checksum.
 """
 
 from __future__ import annotations
@@ -30,8 +33,9 @@ _FIELDS: Final = Struct(">8xIi6xB12xqq")
 _OFFSETS: Final = Struct(">q15xi")
 _TRANSACTION_BITS: Final = TRANSACTIONAL_BIT | CONTROL_BIT
 _RECENT_TRANSACTIONAL_MAX: Final = 100
-"""This many of the last transactional batches matter too, because aborted records do not count as
-lag.
+"""This many of the last transactional batches are reported too.
+
+The log needs them to exclude aborted records from consumer lag.
 """
 
 IndexCandidate: TypeAlias = tuple[int, int, int, int, int]

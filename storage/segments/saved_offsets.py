@@ -1,13 +1,15 @@
-"""The file `N.offsets`: a second copy of each base offset beside a gap of compaction.
+"""The file `N.offsets`: a second copy of the base offsets of the batches next to offset gaps.
 
-No CRC covers a batch's base offset, and its neighbours do not confirm it across a gap. Compaction
-therefore saves these offsets. The scrub and the next compaction restore those that have changed.
+No CRC covers a batch's base offset. Normally a corrupt offset is noticed, because the batch does
+not continue the previous batch. Next to a gap that compaction left, that check is impossible, so
+compaction saves these offsets. The scrub (a periodic read of all logs) and the next compaction use
+them to correct corrupt offsets. N is the segment's base offset.
 
     { position uint32 | base offset - N uint32 | check uint32 }     ascending
     size of the segment uint32 | its end offset int64
 
 `check` is the CRC-32C of the two fields before it, continued from the batch's own CRC. An entry
-with a wrong check is ignored, and so is a file that names another size or end offset. The file
+with a wrong check is ignored, and so is a file that records another size or end offset. The file
 therefore needs no sync, and may outlive a truncation, a repair or an older release's compaction.
 """
 
@@ -73,7 +75,10 @@ class OffsetsWriter:
 
 
 class SavedOffsets:
-    """Compares the batches of one walk with the file. Blocks. An unreadable file is ignored."""
+    """Compares the batches of one pass over a segment with the saved offsets.
+
+    Blocks. An unreadable file is ignored.
+    """
 
     def __init__(self, vfs: Vfs, path: str, batches: BatchWalker) -> None:
         self._vfs = vfs

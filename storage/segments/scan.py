@@ -26,7 +26,12 @@ LocatedHeader: TypeAlias = tuple[int, BatchHeader]
 
 
 def read_pages(file: VfsFile, size: int, position: int) -> bytes:
-    """Read like `file.pread`, but return a few pages that the disk cannot read as wrong bytes."""
+    """Read like `file.pread`, but replace a few unreadable pages with filler bytes instead of
+    raising.
+
+    The CRC checks then report only those batches as damaged, and the whole disk need not go
+    offline.
+    """
     try:
         return file.pread(size, position)
     except OSError as error:

@@ -1,10 +1,16 @@
 """Finds batches and records in segments on disk.
 
-A search by time can read many batch headers, and all records of a large batch. These parts are
-`compute_for_lookup` (lookups.py), and read no batch at or above the end offset of the search.
+A search by time can read many batch headers, and all records of a large batch. Such long work runs
+through `compute_for_lookup` (lookups.py), so that it does not stall the event loop. It reads no
+batch at or above the end offset of the search.
 
-A search raises KnownDamage if its result is next to a damaged range. It passes over other ranges,
-which can hold an earlier result only if timestamps are out of order. With `is_exact` it does not.
+A *damaged range* is a span of offsets whose bytes are corrupt or missing. If the record that a
+search finds is next to such a range, the true result may lie in the range, so the search raises
+KnownDamage. Other damaged ranges are skipped, since they can contain the result only if timestamps
+are out of order. With `is_exact`, those ranges raise KnownDamage too.
+
+A *slice* is a byte range of a segment's file that contains whole batches. A *block* is about 32 KiB
+of a segment's batches, with one checksum.
 """
 
 from __future__ import annotations
@@ -93,7 +99,8 @@ def find_slice(
 def _block_end(segment: Segment, limit: int, max_bytes: int) -> BatchBoundary | None:
     """Return the end of a block shortly before the byte `limit`, or None.
 
-    A slice that ends there needs no index, and neither that slice nor the next needs a walk.
+    Ending a slice there saves an index look-up. It also lets this slice and the next one be
+    verified by block checksums, instead of batch by batch.
     """
     if (blocks := segment.checksums.loaded_blocks) is None or segment.damage:
         return None
@@ -337,7 +344,7 @@ def _find_in_batch(
     first_offset = max(header.base_offset, first_offset)
     if header.log_append_time:
         return TimestampAndOffset(header.max_timestamp, first_offset, header.leader_epoch)
-    # The key describes the content, so no change of the log makes a result wrong.
+    # The key includes the batch's CRC and size, so a changed batch never matches a cached result.
     key = (
         batches.file.path,
         header.base_offset,

@@ -1,4 +1,4 @@
-"""One segment: a run of batches in one file, with its sparse indexes and aborted transactions.
+"""One segment: a sequence of batches in one file, with its sparse indexes and aborted transactions.
 
 A segment grows only at its end. It is *sealed* when the log rolls to a new segment, or when a
 truncation shortens it. A sealed segment never gets another append. New bytes therefore never share
@@ -10,6 +10,11 @@ the next segment begins.
 
 A segment consists of its `files`, its `indexes`, its `transactions` and its `checksums`.
 locating.py finds its batches, indexing.py loads or rebuilds its indexes, and truncation.py cuts it.
+
+A segment's *content* is its expected size and checksums (`SegmentContent`), as the manifest records
+them. The manifest is the log's file that lists its segments. A *block* is about 32 KiB of a
+segment's batches, with one checksum. A *damaged range* is a span of offsets whose bytes are corrupt
+or missing. A *scrub* is the periodic read of all logs that looks for damage.
 """
 
 from __future__ import annotations
@@ -60,7 +65,10 @@ class ScrubProgress:
     """The checksums of the part of a segment that a scrub has read, from its first batch on."""
 
     headers: RunningChecksums
-    """A digest of headers. It stays behind if a piece is checked by its blocks."""
+    """The checksum of the batch headers alone, for segments without block checksums.
+
+    It is not updated for parts that are verified by their block checksums.
+    """
     blocks: RunningChecksums
     changes: int
     """The value of `Segment.changes` when the pieces were read."""
@@ -69,7 +77,10 @@ class ScrubProgress:
 
 @dataclass(slots=True)
 class BatchExpectations:
-    """What the batches of a log are checked against. Its segments share one object."""
+    """The settings and leader epochs against which a log's batches are checked.
+
+    All segments of the log share one object.
+    """
 
     config: LogConfig = field(default_factory=LogConfig)
     epochs: LeaderEpochCache = field(default_factory=LeaderEpochCache)
@@ -164,8 +175,10 @@ class Segment:
         self.sealed = False
         self.dirty = False  # part of the segment is not synced
         self.removed = False  # the files have been renamed for deletion
-        self.on_open: Callable[[Segment], object] | None = None  # in any thread
-        self.on_repaired: Callable[[], object] | None = None  # its size or timestamps have changed
+        # Called in any thread when the .log file is opened.
+        self.on_open: Callable[[Segment], object] | None = None
+        # Called after a repair changes the size or timestamps.
+        self.on_repaired: Callable[[], object] | None = None
         self.created_ms: int | None = None  # when the first batch arrived
         self.modified_ms: int | None = None  # at or after the arrival of the last batch
         self.first_timestamp: int | None = None  # the first batch's max timestamp; for segment.ms
@@ -255,9 +268,10 @@ class Segment:
         return file
 
     def note_renamed(self) -> None:
-        """Prepare for the files that compaction wrote to get their final names.
+        """Prepare for the rename of this segment's `*.cleaned` files to their final names.
 
-        Until then those names belong to another segment, so everything is opened now.
+        Until the queued rename has run, the final names still belong to the old segment. So all
+        files are opened first, under their temporary names.
         """
         _ = self.file, self.indexes.offsets, self.indexes.times, self.checksums.blocks
         self.transactions.note_renamed(self.path + names.TRANSACTION_INDEX_SUFFIX)
@@ -276,7 +290,9 @@ class Segment:
 
     def note(self, header: BatchHeader, batch: Buffer | None, index_interval_bytes: int) -> None:
         """Update sizes, offsets, indexes and checksums for the checked batch that begins at `size`
-        in the file. Without its bytes, the content becomes unknown."""
+        in the file. If `batch` is None, the checksums cannot be continued, and the content becomes
+        unknown.
+        """
         self.next_offset = header.base_offset + header.last_offset_delta + 1
         if header.max_timestamp > self.max_timestamp:
             self.max_timestamp = header.max_timestamp
@@ -298,8 +314,9 @@ class Segment:
                 del self.boundaries[:_BOUNDARIES_MAX]
 
     def note_run(self, run: BatchRun, index_interval_bytes: int) -> None:
-        """Update sizes, offsets, indexes and checksums for a run of batches. Only its marks can get
-        index entries.
+        """Update sizes, offsets, indexes and checksums for many verified batches at once (runs.py).
+
+        Only the batches in `run.marks` can get index entries.
         """
         start, indexes = self.size, self.indexes
         if not start:
@@ -367,10 +384,13 @@ class Segment:
     # Damage
 
     def is_unchanged(self, changes: int) -> bool:
+        """Whether the segment is still in its log, and `self.changes` still has the value
+        `changes`.
+        """
         return self.changes == changes and not self.removed
 
     def add_damage(self, found: Iterable[Damage]) -> bool:
-        """Add the ranges of a walk. Returns whether one of them is new."""
+        """Record newly found damaged ranges. Returns whether one of them is new."""
         new = {*found} - {*self.damage}
         if not new:
             return False
@@ -557,8 +577,9 @@ class Segment:
     def drop_files(self) -> None:
         """Close the files until they are needed again, if the segment is sealed and fully synced.
 
-        An unsynced file must stay open. The kernel reports a failed write only to those who had the
-        file open. A sync after reopening the file may succeed although its content is lost.
+        An unsynced file must stay open. The kernel reports a failed write only through descriptors
+        that were open at that time. A sync after reopening the file may succeed although its
+        content is lost.
         """
         is_unsynced = self.dirty and self.files.synced_size != self.size
         if is_unsynced or not self.sealed or (self.files.is_behind and not self.removed):

@@ -1,7 +1,7 @@
 """The names of one segment's files, and the descriptor of its .log file.
 
-The file is never closed explicitly. Only references to it are dropped, because slices that are
-being sent still use it.
+The file is never closed explicitly. Only references to it are dropped, because fetch responses that
+are being sent may still read from it.
 """
 
 from __future__ import annotations
@@ -55,7 +55,8 @@ class SegmentFiles:
 
     def create_log_later(self, writes: WriteQueue) -> QueuedFile:
         """Return a .log file that `writes` creates, at the latest with the first batch."""
-        # Not a method of this object: the cycle would keep the file open after its last use.
+        # Bind the function to a new object. A method of `self` would create a reference cycle,
+        # which would keep the file open after its last use.
         create = SegmentFiles(self.vfs, self.path, self.ending).create_log
         return QueuedFile(writes, self.path_of(names.LOG_SUFFIX), create)
 
@@ -69,7 +70,8 @@ class SegmentFiles:
             if vfs.exists(self.path_of(suffix)):
                 vfs.unlink(self.path_of(suffix))
         if not vfs.exists(path):
-            # Retention can delete the active segment only after the next one exists.
+            # On a full disk, free reserved filler files (ballast) for this file. Retention can
+            # delete the active segment only after the next segment exists.
             create = partial(vfs.open, path, OpenMode.CREATE_NEW)
             return with_ballast(vfs, os.path.dirname(self.folder), create, is_routine=True)
         temporary = path + names.TEMPORARY_SUFFIX

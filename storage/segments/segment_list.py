@@ -1,6 +1,7 @@
 """The segments of one log: finds the segment of an offset, and adds, replaces and removes segments.
 
-Segments follow each other without a gap. Only the last one, the *active* segment, grows.
+Segments follow each other without a gap. Only the last one, the *active* segment, grows. The
+earlier segments are *rolled*.
 
 A file that leaves the log gets the ending `.deleted` at once, and is deleted from the disk later:
 a reader that has just found its segment can still open it. The caller sets the time of the deletion
@@ -9,9 +10,12 @@ a reader that has just found its segment can still open it. The caller sets the 
 Only the event loop changes the segments. It changes the memory at once, and queues the changes of
 the files (write_queue.py). Two methods may run in worker threads: `all`, and `unlink_removed`.
 
-Methods raise OSError if a read fails, and DecodeError if data is damaged. A step that fails in the
-middle of a change stops the log, and the next start completes or undoes the change (see
+Methods raise OSError if a read fails, and DecodeError if data is damaged. If a queued step fails in
+the middle of a change, the log goes offline, and the next start completes or undoes the change (see
 storage/README.md).
+
+The callbacks `record`, `begin` and `finish` update the log's manifest, the file that lists its
+segments. They are queued between the file changes.
 """
 
 from __future__ import annotations
@@ -163,7 +167,8 @@ class SegmentList:
     def release_cold(self) -> None:
         """Close the files of rolled segments that nobody has read since the last call."""
         rolled = self.rolled()
-        must_wait = self._writes.has_slow_steps  # a name may still belong to another file
+        # A rename may be queued, so reopening by name could open the wrong file.
+        must_wait = self._writes.has_slow_steps
         if must_wait or any(
             segment.files.is_used or segment.dirty or segment.files.log is not None
             for segment in rolled
@@ -299,7 +304,8 @@ class SegmentList:
         The active segment must not be among them.
         """
         for segment in self._segments[:count]:
-            segment.removed = True  # before `record`, or a flush could list it again
+            # Before `record`, or a concurrent flush could put it back into the manifest.
+            segment.removed = True
         self._writes.add(record, may_repeat=True)
         for _ in range(count):
             segment = self._segments.pop(0)
@@ -327,7 +333,8 @@ class SegmentList:
             return False
         self._open.trim()
         for source in sources:
-            source.removed = True  # before `begin`, or a flush could list it again
+            # Before `begin`, or a concurrent flush could put it back into the manifest.
+            source.removed = True
         self._writes.add(begin, may_repeat=True)
         for source in sources:
             self._mark_deleted(source, unlink_ms)
@@ -359,7 +366,7 @@ class SegmentList:
         empty.add_damage([Damage(base_offset, segment.next_offset, 0, 0, reason)])
         empty.has_unindexed_damage = True
         empty.transactions = segment.transactions
-        empty.transactions.save_again()  # the new file removes the old indexes
+        empty.transactions.save_again()  # creating the new .log file removes the old index files
         empty.seal()
 
         def move() -> None:
@@ -383,10 +390,13 @@ class SegmentList:
         self._on_open(cleaned)
 
     def abandon(self) -> None:
-        """Drop all files without a sync. A deleted file keeps its disk space while it is open, and
-        references to the log can last."""
+        """Close all files without a sync, because the log is out of use.
+
+        Other objects may refer to the log for a long time, and a deleted file keeps its disk space
+        while it is open.
+        """
         for segment in self._segments:
-            segment.removed = True  # a flush under way must not miss files that are renamed now
+            segment.removed = True  # a running flush must not fail if it finds the files renamed
             segment.sealed, segment.dirty = True, False
             segment.limits = None
             segment.drop_files()

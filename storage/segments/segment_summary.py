@@ -1,4 +1,8 @@
-"""Caches sizes, timestamps and aborts of rolled segments, so that look-ups can skip segments."""
+"""Caches sizes, timestamps and aborts of rolled segments, so that look-ups can skip segments.
+
+A *rolled* segment is any segment of a log except the last, active one. A *position* is an index
+into the log's list of segments.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +20,9 @@ class SegmentSummary:
     """Facts about the rolled segments of a log, by their position in its list of segments.
 
     Each method receives that list, and adds the segments that have rolled since the last call.
-    After any other change of the list, its owner calls `clear`. A segment reports its own changes.
-    The summary refers to no segment, because a cycle would keep their files open.
+    After any other change of the list, its owner calls `clear`. A segment that is repaired, or that
+    gains an aborted transaction, calls `clear` through a callback. The summary refers to no
+    segment, because a cycle would keep their files open.
     """
 
     __slots__ = ("_bytes_before", "_max_timestamps", "_may_have_aborts")
@@ -27,7 +32,7 @@ class SegmentSummary:
 
     def clear(self) -> None:
         self._bytes_before = [0]
-        self._max_timestamps: list[int] = []  # of each segment and all before it
+        self._max_timestamps: list[int] = []  # running maximum over the segments
         self._may_have_aborts: list[int] = []  # ascending positions
 
     def _extend(self, segments: Sequence[Segment]) -> None:

@@ -1,4 +1,11 @@
-"""A run of whole batches that stays in its file until the broker sends it."""
+"""A *slice*: a byte range of a segment's file with whole batches, which a fetch sends from that
+file.
+
+A slice is *fresh* for `FRESH_MS` after its batches were appended, and may then be sent unchecked.
+Any other slice is checked for corruption first. A *block* is about 32 KiB of a segment's batches,
+with one checksum. Whole blocks are verified by that checksum. The remaining bytes are checked batch
+by batch, which is called a *walk*.
+"""
 
 from __future__ import annotations
 
@@ -152,7 +159,7 @@ class LogSlice:
             first, last = whole
             head, tail = view[: first.position - position], view[last.position - position :]
             if checksum(view[len(head) : len(view) - len(tail)], first.crc) != last.crc:
-                self._walk(view, start, offset)  # it names a damaged batch
+                self._walk(view, start, offset)  # raises a more exact error if one batch is damaged
                 self._fail("begins blocks that differ from their checksum", first.offset)
             head_end, head_offset = self._walk(head, start, offset)
             is_aligned = head_end == start + len(head) and (not head or head_offset == first.offset)
@@ -179,7 +186,7 @@ class LogSlice:
                 limit = self.end_offset
                 if (
                     base_offset > offset and end < remaining_bytes
-                ):  # a gap must not push it into the next one
+                ):  # after a gap, the batch must still end before the next batch begins
                     after: Buffer = view[end : end + 8]
                     if len(after) < 8:
                         after = self._file.pread(8, self.position + start + end)

@@ -2,7 +2,8 @@
 
 The event loop appends, truncates and looks up. `save` runs in a worker thread. It writes a copy
 that it makes under the lock, since a truncation may shorten the indexes meanwhile. Indexes that are
-saved and do not grow any further are removed from memory. The lock guards which pair is in use.
+saved and do not grow any further are removed from memory. Look-ups then search the files. The lock
+guards the switch between the indexes in memory and the indexes on disk.
 """
 
 from __future__ import annotations
@@ -197,9 +198,10 @@ class SparseIndexes:
     def save(self, newest: TimeEntry | None, *, is_done: bool) -> None:
         """Write and sync the entries that the files lack. Runs in a worker thread.
 
-        `newest` is set only if the segment is closed while it still grows; `finish` describes it.
-        `is_done` means that the indexes do not grow any further, so they are removed from memory.
-        Raises OSError if the disk fails.
+        `newest` is the segment's largest timestamp, which becomes the last time entry. It is set
+        only if the log is closed while this segment is still active. `is_done` means that the
+        indexes do not grow any further, so they are removed from memory. Raises OSError if the disk
+        fails.
         """
         with self._lock:
             cuts, offsets, times = self._cuts, self._offsets, self._times
@@ -225,7 +227,8 @@ class SparseIndexes:
         )
         with self._lock:
             if self._offsets is not offsets or self._cuts != cuts:
-                return  # the files hold dropped entries; the next save replaces them
+                # A truncation or rebuild overlapped; the next save replaces the outdated files.
+                return
             self._saved_offsets, self._saved_times = saved_offsets, saved_times
             if is_done:
                 self._offsets = self._times = None

@@ -1,8 +1,11 @@
-"""Replaces source segments with a cleaned one. A crash leaves either the sources or the new one.
+"""Replaces segments with the output of their compaction, safely against crashes (a *swap*).
+
+The old segments are the *sources*, and the new one is the *cleaned* segment. A crash leaves either
+the sources or the cleaned segment. The *manifest* is the log's file that lists its segments.
 
 1. The files of the cleaned segment N are written and synced as `N.*.cleaned`.
-2. The manifest lists it in the place of the sources, and records the swap as pending. From then on
-   the cleaned segment counts.
+2. The manifest lists it in the place of the sources, and records the swap as pending. From then on,
+   recovery uses the cleaned segment.
 3. The files of the sources are renamed to `*.deleted`.
 4. The files `N.*.cleaned` get their final names, the .log file last.
 5. The names are synced, and the manifest records that the swap is done.
@@ -56,7 +59,7 @@ def complete(
         return
     logger.info("completing the compaction of %s.log", path)
     for source in names.offsets_of(vfs.listdir(folder), names.LOG_SUFFIX):
-        if base_offset < source < end_offset:  # the start then removes its indexes
+        if base_offset < source < end_offset:  # recovery later removes the orphaned indexes
             vfs.unlink(os.path.join(folder, names.segment_name(source) + names.LOG_SUFFIX))
     install(vfs, path, ending)
     vfs.fsync_dir(folder)

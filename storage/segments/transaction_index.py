@@ -9,15 +9,17 @@ records below it. Entries are in the order of their markers. A search for the tr
 overlap a range may therefore stop at the first entry whose last stable offset is at or above the
 end of the range.
 
-Below the log's recovery point, the file is as durable as the log, because every flush saves it
-first. After a crash, later entries are rebuilt from the log. As in Kafka, there is no file if there
-are no entries.
+Below the log's recovery point (the offset up to which it is synced), the file is as durable as the
+log, because every flush saves it first. After a crash, later entries are rebuilt from the log. As
+in Kafka, there is no file if there are no entries.
 
-The manifest has the file's checksum. A file that is missing or contradicts it is *damaged*. A file
-that is longer than its checksum says is *unchecked*: a crash came in between. So is the index of a
-segment without a checksum, also if it has no file. Both are rebuilt from the log before they are
-used (damage/replaying.py). A file with entries of a later version and a right checksum is not
-damaged: `refuse_newer_format` keeps the log closed.
+The log's manifest file stores the size and CRC of the index file. The index is *damaged* if its
+file is missing or contradicts that checksum. The index is *unchecked* if its file is longer than
+the recorded size, because a crash came between writing the file and writing the manifest. It is
+also unchecked if the manifest has no checksum for it, even if there is no file. Damaged and
+unchecked indexes are rebuilt from the log before they are used (damage/replaying.py). A file with
+entries of a later version and a right checksum is not damaged: `refuse_newer_format` keeps the log
+closed.
 """
 
 from __future__ import annotations
@@ -141,7 +143,8 @@ class TransactionIndex:
     ) -> None:
         """Set the entries of the markers in [`offset`, `end_offset`).
 
-        `is_all` means that this process has appended every other entry.
+        `is_all` means that the range begins at the segment's start, and that this process has
+        appended all later entries. The index is then complete, and becomes checked.
         """
         old = self.unchecked_entries()
         new = [entry for entry in old if entry.last_offset < offset and not is_all]
@@ -151,7 +154,7 @@ class TransactionIndex:
             self._set_data(bytearray().join(map(_encode, new)), _MUST_REPLACE_FILE)
         if is_all and not self.is_checked:
             self.is_checked, self.is_damaged = True, False
-            self.save_again()  # a running save writes no checksum
+            self.save_again()  # a save that is already running would not record a checksum
 
     def cut(self, next_offset: int) -> None:
         """Drop the entries of markers at or beyond `next_offset`."""
@@ -210,7 +213,8 @@ class TransactionIndex:
 
         Raises OSError if the disk fails.
         """
-        is_checked, is_damaged = self.is_checked, self.is_damaged  # before the entries
+        # Read these flags before the entries.
+        is_checked, is_damaged = self.is_checked, self.is_damaged
         with _lock:
             data, saved_count = self._data, self._saved_count
         if data is None or len(data) == saved_count * _ENTRY.size:

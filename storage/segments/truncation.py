@@ -1,4 +1,10 @@
-"""Shortens one segment, and derives what its indexes and its manifest entry are afterwards."""
+"""Shortens one segment, and derives what its indexes and its manifest entry are afterwards.
+
+The manifest is the log's file that lists its segments. An entry includes the segment's *content*:
+its size and its checksum (the *digest*, see entries.py). If the content is unknown after a
+truncation, a later read of the whole segment computes it again. A *boundary* is the byte position
+between two batches.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +20,10 @@ from storage.segments.segment import Segment
 from storage.segments.write_queue import WriteQueue
 
 _READ_BYTES_MAX = 16 << 20
-"""If the event loop would have to read more, the content after a truncation is unknown."""
+"""The most bytes that the event loop reads to compute the checksums after a truncation.
+
+If more would be needed, the content becomes unknown.
+"""
 
 
 def truncate(
@@ -110,6 +119,7 @@ def max_timestamp_below(segment: Segment, end_offset: int) -> TimeEntry:
             break
         if not isinstance(header, Damage) and header.max_timestamp > timestamp:
             timestamp, offset = header.max_timestamp, header.last_offset
-    # The batch of an entry may be damaged by now.
+    # The batch with the largest timestamp may have been damaged since it was indexed, so use the
+    # time index too.
     entry = segment.indexes.times.floor_offset(end_offset - 1)
     return entry if entry and entry.timestamp > timestamp else TimeEntry(timestamp, offset)

@@ -1,8 +1,8 @@
 """Queues the appends and other changes of one log's files until a writer thread makes them.
 
-The event loop changes a log in memory, and queues the matching file changes. The directory's
-writer (writer.py) runs the queue in a thread. Steps run in the order of their queueing, so a crash
-leaves what it would leave if each step had run at once, at an earlier moment.
+The event loop changes a log in memory, and queues the matching file changes. The directory's writer
+(writer.py) runs the queue in a thread. Each queued change is a *step*, and steps run in order.
+After a crash, the files therefore match a state that the log had in memory at some earlier moment.
 
     a step fails because      consequence
     the disk refuses bytes    They are cut off, and later batches are skipped too. The log then
@@ -10,6 +10,10 @@ leaves what it would leave if each step had run at once, at an earlier moment.
     descriptors are short     The step stays first, and the next run repeats it. So does a step
                               that may be repeated and finds no space.
     of anything else          `fail` is called, and nothing more is changed.
+
+A full disk that rejects an append is a *refusal*. A lack of resources after which the step is
+repeated is a *shortage*. A *write-back* asks the kernel to write a part of a file from the page
+cache to the disk, ahead of the sync.
 """
 
 from __future__ import annotations
@@ -34,8 +38,8 @@ WRITE_BACK_BYTES: Final = 8 * 1024 * 1024
 """After this many bytes, the kernel is asked to write them.
 
 Otherwise it collects gigabytes, and the sync of a sealed segment delays every write to the file
-system. No more than this is being written at a time. Reads and syncs would queue behind more, and
-so would appends while ext4 reads its bitmaps.
+system. A write-back also never covers more than this. A larger write-back would delay reads and
+syncs, and also appends for which ext4 has to read its allocation bitmaps.
 """
 
 
@@ -101,7 +105,8 @@ class QueuedFile:
         return self.file
 
     def pread(self, size: int, position: int) -> bytes:
-        # Copy first: the writer removes bytes from here only after the file has them.
+        # Copy the queue before reading the file. The writer removes bytes from the queue only after
+        # they are in the file, so this order misses no bytes.
         unwritten = [*self.unwritten] if position + size > self.written else []
         end = position + size
         written_end, _ = unwritten[0] if unwritten else (end, b"")
@@ -225,12 +230,16 @@ class WriteQueue:
         self.counted_bytes = 0
         """This queue's part of its writer's `unwritten_bytes`. The writer sets it."""
         self.refusal: OSError | None = None
-        """Why batches are skipped, until the log has dropped them."""
+        """The disk-full error because of which batches are skipped, until the log calls `resume`.
+        """
         self.shortage: OSError | None = None
-        """Why the first step has to be repeated."""
+        """The error because of which the first step has to be repeated, or None."""
         self.is_stopped = False
         self.write_back_file: QueuedFile | None = None
-        """A file that has gathered enough for a write-back, until the writer has noted it."""
+        """A file with enough new bytes for a write-back.
+
+        It is reset when the writer has taken it.
+        """
         self.on_names_changed: Callable[[], object] = on_names_changed
         self.fail: Callable[[OSError], object] = fail
         self.steps: deque[_Append | _Step] = deque()
