@@ -2,8 +2,7 @@
 
 There are two kinds. A *placeholder* has a deliberately wrong CRC, so its offsets stay marked as
 damaged until a repair supplies their records. A *given-up* batch is valid. It is written when an
-operator accepts that the records are lost,
-and also for damaged offsets below the log start offset.
+operator accepts that the records are lost, and also for damaged offsets below the log start offset.
 """
 
 from __future__ import annotations
