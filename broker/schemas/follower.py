@@ -1,4 +1,10 @@
-"""The state of the schema registry in the node."""
+"""Keeps this broker's in-memory copy of the schema registry up to date.
+
+The registry stores every change as a record in the schemas topic. `SchemaFollower` reads that topic
+and replays its records; it is no follower in the sense of replication. The broker uses the copy to
+validate produced batches. A *log id* identifies the log to which an offset refers (see leader.py).
+When the id changes, the copy is rebuilt from the topic's start.
+"""
 
 from __future__ import annotations
 
@@ -24,9 +30,11 @@ POLL_SECONDS: Final = 0.5
 
 
 class SchemaFollower:
-    """Replays the schemas topic from the first `catch_up` on, at least every POLL_SECONDS.
+    """Replays the schemas topic into `state`.
 
-    While the topic cannot be read, and while it is read again from its start, the old state stays.
+    The first call of `catch_up` starts a background task, which then reads the topic at least every
+    POLL_SECONDS. While the topic cannot be read, or is being read again from its start, `state`
+    keeps its last content.
     """
 
     def __init__(self, store: SchemaStore) -> None:
@@ -83,7 +91,7 @@ class SchemaFollower:
                 failure = None
             except ProtocolError as error:
                 failure = error
-            except Exception:  # the registry must not end the broker
+            except Exception:  # an error in the registry must not stop the broker
                 logger.exception("topic '%s' cannot be followed", self._store.topic)
             finally:
                 if waiters is not None:

@@ -1,10 +1,13 @@
-"""Reads and conditional appends on the leader of the schemas topic.
+"""Serves reads and conditional appends on the leader of the schemas topic's only partition.
 
-A writer reads the log to its end, decides, and asks to append "if the log still ends here". The
-check and the append happen in one turn of the loop. Two writers that chose the same id therefore
-cannot both succeed, and the registry needs no election of its own.
+A writer is any broker that changes the schema registry. It reads the log to its end, chooses the
+next schema id, and asks to append on the condition that the log end offset is unchanged. The leader
+checks the condition and appends without an await in between. If two writers chose the same id, only
+the first append succeeds, so the registry need not elect a single writer. The writer that lost this
+race gets a *turn*: an append is briefly reserved for its retry.
 
-Only committed records leave this module, so nobody sees an id that a failover takes back.
+Responses contain only committed records. Otherwise a client could receive a schema id that a
+failover then discards.
 """
 
 from __future__ import annotations
@@ -30,21 +33,23 @@ if TYPE_CHECKING:
 READ_BYTES: Final = 256 * 1024
 """A response ends with the batch that reaches this size."""
 RESERVED_TURN_SECONDS: Final = 0.2
-"""How long the next append is reserved for a broker that lost a race."""
+"""How long other writers wait for the retry of a broker whose conditional append failed."""
 LOG_ID_PERIOD_MS_MIN: Final = 60_000
 _ACKS_ALL: Final = -1
 _ID_BYTES: Final = 16
 
 CheckNoOtherRegistry = Callable[[bool], Awaitable[None]]
-"""Raises if another registry is running. Its argument is true if this leader did not append the
-last record.
+"""A function that raises if another schema registry, such as Confluent's, is running.
+
+Its argument is true if the log's last record was not appended by this leader.
 """
 
 
 class SchemasLeader:
     """Serves reads and conditional appends on the leader of the schemas topic.
 
-    Its methods raise the partition's ProtocolError. The caller limits every wait.
+    Its methods raise the partition's ProtocolError. They have no time-out, so the caller must apply
+    one.
     """
 
     def __init__(self, clock: Clock, check_alone: CheckNoOtherRegistry) -> None:
@@ -53,18 +58,21 @@ class SchemasLeader:
         self._last_append: tuple[bytes, int] | None = None
         """The log id of this leader's last append, and the log end offset after that append."""
         self._waiting_writers: dict[int, asyncio.Event] = {}
-        """The brokers that lost a race, by id and in the order of their turns. Without turns, the
-        leader's own web process would win every race.
+        """The brokers whose conditional append failed, by id, in the order in which they may retry.
+
+        Without this queue, the HTTP process on the leader's own node would win every race.
         """
 
     async def serve(
         self, topic_id: Uuid, partition: Partition, request: SchemasRequest
     ) -> SchemasResponse:
+        """Append the request's records if the log ends at its position, or else read from there."""
         if not partition.is_leader:
             raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         leader_epoch = partition.leader_epoch
         log_id = self._log_id(topic_id, partition)
-        # A new leader's high watermark may be below what its predecessor acknowledged.
+        # A new leader's high watermark may be below what the previous leader acknowledged. Wait
+        # until it has caught up, or the response could lack acknowledged schemas.
         await _wait_until_committed(partition, partition.epoch_start_offset, leader_epoch)
         is_appended = False
         if request.records:
@@ -101,6 +109,11 @@ class SchemasLeader:
     async def _append(
         self, log_id: bytes, partition: Partition, leader_epoch: int, request: SchemasRequest
     ) -> bool:
+        """Append the records and wait for their commit.
+
+        Return False if the writer's position is not the end of the log.
+        """
+
         def is_current() -> bool:
             if not request.log_id:  # the writer found no topic
                 return partition.log_end_offset == 0
@@ -217,7 +230,7 @@ def _decode(
                 if record.offset >= offset:
                     response.records.add(offset=record.offset, key=record.key, value=record.value)
                     size_bytes += len(record.key or b"") + len(record.value or b"")
-        except DecodeError:  # a record without a key is reported and skipped
+        except DecodeError:  # This placeholder has no key, so the reader logs it and skips it.
             response.records.add(offset=header.last_offset, value=b"an invalid batch")
         if size_bytes >= READ_BYTES:
             break

@@ -1,4 +1,8 @@
-"""Logs why batches were refused, because librdkafka drops the reason that the response has."""
+"""Logs why schema validation rejected a produced batch.
+
+The Produce response contains the reason too, but librdkafka does not pass it to the application.
+The node's log is then the only place where a user can find it.
+"""
 
 from __future__ import annotations
 
@@ -14,13 +18,15 @@ PERIOD_MS: Final = 60_000
 _CLIENT_CHARACTERS_MAX: Final = 200
 _REASON_CHARACTERS_MAX: Final = 500
 _REASON_WITH_RECORD_DATA: Final = re.compile(r"(does not fit schema [\w-]+):.*", re.DOTALL)
-"""Matches a reason that may quote a record. Readers of the node's log may have no right to read the
-topic.
+"""Matches a reason that may quote a record's content.
+
+The quote is removed before logging, because people who read the node's log may have no permission
+to read the topic.
 """
 
 
 class RefusalLog:
-    """Writes one warning per period for each topic and client."""
+    """Logs at most one warning per period for each pair of topic and client."""
 
     def __init__(self) -> None:
         self._logged: set[tuple[str, str]] = set()
@@ -36,7 +42,8 @@ class RefusalLog:
         if len(client) > _CLIENT_CHARACTERS_MAX:
             half = _CLIENT_CHARACTERS_MAX // 2
             client = f"{client[:half]}…{client[-half:]}"
-        key = topic, client.rpartition(":")[0]  # each connection has another port
+        # The port is left out, because it differs for each connection of a client.
+        key = topic, client.rpartition(":")[0]
         if len(self._logged) >= LINES_MAX or key in self._logged:
             return
         self._logged.add(key)

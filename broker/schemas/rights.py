@@ -1,4 +1,8 @@
-"""Derives the required right and the audit entry from each record of a schema registry change."""
+"""Translates the records of a schema registry change into actions to authorize and audit.
+
+A change arrives as records for the schemas topic. Each action has the ACL operation and resource
+for which the user needs permission (a *right*), and the details for the audit log.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,8 @@ def actions_of(records: Iterable[tuple[bytes | None, bytes | None]]) -> list[Act
             change.keytype in ("CONFIG", "MODE") and not change.value and change.subject in deleted
         ):
             continue
-        if (action := _action_of(change)) not in actions[-1:]:  # one key in several spellings
+        # Consecutive records may spell one key in several ways. They count as one action.
+        if (action := _action_of(change)) not in actions[-1:]:
             actions.append(action)
     if not actions:
         raise InvalidRecord("the records change nothing")

@@ -1,4 +1,12 @@
-"""Reads and appends the records of the schemas topic from any broker, through its leader."""
+"""Lets any broker read and append the records of the schemas topic.
+
+The schema registry stores its changes in this topic, which has one partition. Requests are
+forwarded to the partition's leader, where leader.py executes them.
+
+Another registry, such as Confluent's, must not write the topic at the same time. Before an append,
+the leader therefore makes a *survey*: it asks all brokers whether they coordinate an active group
+of such a registry. If one does, Ottla's registry is read-only.
+"""
 
 from __future__ import annotations
 
@@ -36,8 +44,9 @@ if TYPE_CHECKING:
     from ottla.core.clock import Clock
 
 CALL_SECONDS_MAX: Final = 15.0
-"""The time limit of a read or an append, with its retries. A failover takes less, and HTTP waits
-longer.
+"""The time limit of a read or an append, including its retries.
+
+It is longer than a failover takes, and shorter than the time-out of the HTTP request.
 """
 RETRY_SECONDS: Final = 0.05
 RESERVED_NAME_CHECKS_MAX: Final = 5
@@ -67,10 +76,12 @@ _REPLICAS_WANTED: Final = 3
 class SchemaStore:
     """Sends reads and appends to the partition's leader, and repeats them during a failover.
 
-    A position is (log id, offset), and the first one is (b"", 0). If a response has another log id
-    than the request, its records begin at the start of the log. An empty log id means no topic.
+    A position is (log id, offset), and the first one is (b"", 0). The *log id* identifies the log
+    to which the offset refers. If a response's log id differs from the request's, its records begin
+    at the start of the log. An empty log id means that the topic does not exist.
 
-    Methods raise ProtocolError: REQUEST_TIMED_OUT, and POLICY_VIOLATION if the registry only reads.
+    Methods raise ProtocolError: REQUEST_TIMED_OUT, and POLICY_VIOLATION if the registry is
+    read-only.
     """
 
     def __init__(
@@ -89,7 +100,10 @@ class SchemaStore:
         reserved: ReservedNames | None = None,
         confirmation: Confirmation | None = None,
     ) -> None:
-        """`reserved` is None without an archive."""
+        """`reserved` returns which of some topic names are reserved for a restore from the archive.
+
+        It is None if the broker has no archive.
+        """
         self._reserved = reserved
         self._confirmation = confirmation
         self.topic = topic
@@ -177,8 +191,10 @@ class SchemaStore:
     async def _confirm_leadership(self) -> None:
         """Raise NOT_LEADER_OR_FOLLOWER if this broker may have been replaced as the leader.
 
-        A replaced leader would report an old end, and so hide its successor's schemas. Replication
-        proves an append, so only reading needs the confirmation.
+        A replaced leader would report an outdated log end offset, and so hide the schemas that the
+        new leader has stored. `Confirmation` therefore asks the other nodes whether this broker
+        still leads. Only reads depend on this check, because a replaced leader cannot commit an
+        append.
         """
         if self._confirmation is None or self._confirmation.is_confirmed():
             return
@@ -204,7 +220,7 @@ class SchemaStore:
     async def _check_not_reserved(self) -> None:
         """Raise an error if the topic's name is reserved for a restore.
 
-        Without this early failure, the time-out of HTTP would hide the cause.
+        Without this check, the HTTP request would time out, and the user would not learn the cause.
         """
         for _ in range(RESERVED_NAME_CHECKS_MAX):
             if self._reserved is None or not await self._reserved([self.topic]):
@@ -283,8 +299,10 @@ class SchemaStore:
     async def _check_no_other_registry(self, is_strict: bool) -> None:
         """Ask all brokers for the groups of other registries, and raise if such a registry runs.
 
-        If `is_strict`, all brokers have to respond. A broker that responds also knows the topic. It
-        will therefore not report an empty registry after the first write.
+        If `is_strict`, every unfenced broker must respond, and no earlier result is reused. Before
+        a broker responds, it catches up with this broker's metadata, which contains the topic.
+        After the first write, no such broker can therefore take the topic for missing and report an
+        empty registry.
         """
         now_ms = self._clock.now_ms()
         if not is_strict and now_ms < self._survey_valid_until_ms:

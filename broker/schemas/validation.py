@@ -1,11 +1,15 @@
-"""Refuses batches for a topic that demands a schema (`LogConfig.schema_rules`).
+"""Rejects produced batches that violate their topic's schema rules (`LogConfig.schema_rules`).
 
-The first level needs only the registry's state: each key or value must name a schema of the topic's
-subject. It runs on the event loop, in slices. The second level decodes the content in another
-process (validation_worker.py).
+A rule applies to one *part* of the records, "key" or "value". There are two checks:
 
-This broker's state may lag behind the broker that registered a schema. It therefore catches up
-before it refuses an id.
+1. Each part must carry the id of a schema that is registered under the topic's subject. This check
+   needs only the registry's state. It runs on the event loop, and reports its progress to a `Pace`,
+   which pauses long work so that other tasks can run.
+2. If the rule has `is_full`, the content must also match that schema. Another process decodes it
+   (validation_worker.py).
+
+This broker's copy of the registry may lack a schema that another broker has just registered. Before
+it rejects an id, the validator therefore waits until the copy has caught up.
 """
 
 from __future__ import annotations
@@ -40,7 +44,7 @@ from storage.process.slicing import BriefPace, Pace, TooLong, wait
 from storage.process.threads import decompressed_records
 
 _CACHED_IDS_MAX: Final = 20_000
-"""How many accepted ids a broker remembers. At the limit, it forgets all of them."""
+"""How many accepted schema ids the broker caches. At the limit, the cache is cleared."""
 _CHARACTERS_PER_STEP: Final = 32
 
 
@@ -64,13 +68,16 @@ class SchemaValidator:
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
         self._accepted: dict[tuple[str, str, str, SchemaId], tuple[Version, str]] = {}
-        """The accepted versions, by topic, part, strategy and schema id. An entry is valid while
-        the state has the identical version, and the name beside it is the version's subject or an
-        alias of that subject.
+        """A cache of accepted schema versions, by topic, part, subject name strategy and schema id.
+
+        Each value is the version and the subject name under which it was accepted. It is valid
+        while the registry's state contains the same version object, and the name is still the
+        version's subject or an alias of that subject.
         """
         self._runs: dict[str, re.Pattern[bytes] | None] = {}
-        """The pattern for keys and the pattern for values. An entry is None while a thread compiles
-        it.
+        """The regular expressions that extract schema ids (validation_pattern.py), by part.
+
+        An entry is None while a thread compiles it.
         """
         self.worker = Worker()
         self.refusals = RefusalLog()
@@ -78,7 +85,8 @@ class SchemaValidator:
     def accepts_at_once(self, topic: str, batch: memoryview, config: LogConfig) -> bool:
         """Return whether this is a small, uncompressed batch whose ids were accepted before.
 
-        This shortcut saves a third of the cost of `prepare`. The batch need not be validated.
+        This shortcut saves a third of the cost of `prepare`. The caller need not have checked the
+        batch's format.
         """
         if (
             not HEADER_SIZE < len(batch) <= WINDOW_BYTES
@@ -104,13 +112,15 @@ class SchemaValidator:
         timestamp_ms: int,
         pace: Pace | None,
     ) -> PreparedBatch:
-        """Check a batch against the topic's schema rules. Return `prepared`, or a refusal instead.
+        """Check a batch against the topic's schema rules.
 
-        Without `pace`, raises TooLong unless the work is brief.
+        Returns the prepared batch. If the batch is rejected, the result's `outcome` is the error.
+        If `pace` is None, the check cannot pause, and raises TooLong unless it finishes quickly.
 
-        The log raises the refusal after its check for duplicates, so a stored batch stays a success
-        when its schema is deleted. NOT_ENOUGH_REPLICAS means that the check could not run: all
-        clients retry that code, and know that nothing was appended.
+        The error is returned and not raised, because the log first checks for duplicates. A
+        producer's retry of a stored batch thus succeeds even if the schema was deleted in between.
+        NOT_ENOUGH_REPLICAS means that the check could not run. That code is used because all
+        clients retry it, and know that nothing was appended.
         """
         if pace is None:
             if any(rule.is_full for rule in config.schema_rules):
@@ -128,7 +138,7 @@ class SchemaValidator:
         except DecodeError as error:
             return PreparedBatch(header, ProtocolError(ErrorCode.INVALID_RECORD, str(error)))
         except ProtocolError as error:
-            error.__context__ = None  # it may refer to the decompressed records
+            error.__context__ = None  # the chained exception may keep the records in memory
             return PreparedBatch(header, error.with_traceback(None))
         return prepared
 
@@ -225,10 +235,11 @@ class SchemaValidator:
     def _first_accepted_version(
         self, versions: list[Version], topic: str, rule: SchemaRule, pace: Pace
     ) -> tuple[Version, str] | None:
-        """Return the first version that the topic accepts, and the subject that serializers ask
-        for.
+        """Return the first version that the topic accepts, and the subject name that serializers
+        use.
 
-        The versions that an alias hides still count, since running producers remember their ids.
+        If a subject has become an alias of another subject, its own versions are still accepted,
+        because running producers have cached their ids.
         """
         for version in versions:
             if _subject_fits_topic(version.subject, version.content, topic, rule, pace):
@@ -270,7 +281,8 @@ class SchemaValidator:
     def _refusal_reason(self, topic: str, rule: SchemaRule, schema_id: SchemaId, pace: Pace) -> str:
         """Return why a schema is refused.
 
-        The text names no other subject, since the producer may lack the right to see it.
+        The text mentions only the topic's subject, because the producer may lack the permission to
+        see other subjects.
         """
         subject = {
             "TopicNameStrategy": f"the subject '{topic}-{rule.part}'",
@@ -335,7 +347,10 @@ def _find_refused_records(
     reasons: Mapping[SchemaId, str],
     pace: Pace,
 ) -> Faults:
-    """Return the count and the first of the records that name a schema in `reasons`."""
+    """Find the records whose schema id is in `reasons`.
+
+    Returns their number, and the index and reason of the first ERRORS_MAX of them.
+    """
     count, faults = 0, []
     with decompressed_records(packed, header.compression, bytes_max, pace) as data:
         for index, framed in iter_schema_frames(data, header.record_count, rule.part, pace.step):

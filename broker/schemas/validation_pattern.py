@@ -1,10 +1,16 @@
-"""A regular expression that reads the usual records of a batch, twice as fast as a loop.
+"""Extracts the schema ids from a batch's records with a regular expression.
 
-A pattern cannot compute, so it has one branch for each length: `\\x06.{3}` is a field of three
-bytes, since lengths are zig-zag varints. The engine skips `.{n}` without reading the bytes.
+This is the fast path of schema validation, twice as fast as the loop in validation_records.py. One
+match covers a *run*: consecutive records with the same schema id. If a record does not match, for
+example because it is large, the caller falls back to the loop.
 
-As for topics that demand no schema, the producer is trusted with the number of records and with the
-length of each whole record. Consumers report a batch that is wrong in these as damaged.
+A regular expression cannot read a length and then skip that many bytes, so the pattern has one
+branch for each possible length. For example, `\\x06.{3}` is a field of three bytes, since lengths
+are zig-zag varints. The engine skips `.{n}` without reading the bytes.
+
+The pattern checks neither the number of records nor the total length of each record. The broker
+trusts the producer with these, as it does for topics without a schema. If they are wrong, consumers
+report the batch as damaged.
 """
 
 from __future__ import annotations
@@ -53,10 +59,9 @@ def _long_field_pattern() -> bytes:
 
 
 def compile_run_pattern(part: str) -> re.Pattern[bytes]:
-    """Compile a pattern for a run of records whose `part` starts with the same id, which is group
-    1.
+    """Compile a pattern for consecutive records whose `part` starts with the same schema id.
 
-    Compiling takes about 0.1 s.
+    `part` is "key" or "value". Group 1 captures the id. Compiling takes about 0.1 s.
     """
     head = _VARINT + b"." + _VARINT + _VARINT
     small = rb"(?:%s|%s)" % (_NULL, _short_field_pattern())
@@ -82,9 +87,11 @@ def compile_run_pattern(part: str) -> re.Pattern[bytes]:
             _short_field_pattern(_FRAME_BYTES),
             _NULL,
         )
-    # After a null, the count of headers and the next record would look like an id.
+    # The first record's part must not be null. Otherwise the bytes that follow it, such as the
+    # header count and the next record, would be mistaken for an id.
     first_id = rb"(?=%s(?!%s)%s(\0....))" % (before, _NULL, _SHORT_VARINT)
-    # Not `++`, which Python before 3.11.5 gets wrong for a group.
+    # An atomic group replaces the possessive `++`, which Python before 3.11.5 gets wrong for a
+    # group.
     return re.compile(rb"%s(?>%s%s(?:\0|%s))+" % (first_id, head, fields, headers), re.DOTALL)
 
 
@@ -94,6 +101,8 @@ def match_schema_ids(
     """Return the schema ids in `count` decompressed records.
 
     Returns None if a record does not match the pattern, or if there may be more than `most` ids.
+
+    `step` is called after each match with the estimated work in microseconds, and may pause.
     """
     schema_ids: set[int | str | None] = set()
     position, size = 0, len(data)

@@ -1,7 +1,9 @@
-"""Finds the schemas that the records of a batch name. Pure.
+"""Extracts the schema ids from the records of a batch, for schema validation. It does no I/O.
 
-ottla/record/batch.py documents the records, and ottla/schemas/wire.py how one names its schema.
-A key or value that is null names none and needs none: compacted topics delete with it.
+A serializer puts a schema's id or GUID in front of the key or value, or into a record header. This
+prefix is called the *frame*; ottla/schemas/wire.py describes it, and ottla/record/batch.py the
+layout of records. `part` selects "key" or "value". A null key or value needs no schema, because
+compacted topics use null values as tombstones.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from ottla.record.compression import Buffer
 from ottla.schemas.wire import KEY_HEADER, VALUE_HEADER, Framed, unframe
 
 SCHEMAS_MAX: Final = 1_000
-"""How many different schemas the keys, or the values, of one batch may name."""
+"""The most distinct schemas that the keys, or the values, of one batch may refer to."""
 _ID_FRAME_BYTES: Final = 5
 """The size of the magic byte 0 followed by an id."""
 _FRAME_BYTES_MAX: Final = 17
@@ -30,11 +32,11 @@ _unpack_frame: Final = struct.Struct(">BI").unpack_from
 WorkCallback: TypeAlias = Callable[[int], None]
 """A callback that receives the work done since its last call, in microseconds or records."""
 SchemaId: TypeAlias = int | str | None
-"""A schema's id or GUID, or None for a key or value that names no schema."""
+"""A schema's id or GUID, or None for a key or value that carries neither."""
 
 
 def read_schema_ids(data: Buffer, count: int, part: str, step: WorkCallback) -> set[SchemaId]:
-    """Return the schemas that the keys or values (`part`) of `count` decompressed records name.
+    """Return the schema ids in the keys or values (`part`) of `count` decompressed records.
 
     Raises DecodeError.
     """
@@ -131,9 +133,10 @@ def _leading_ids(
 def iter_schema_frames(
     data: Buffer, count: int, part: str, step: WorkCallback, *, is_whole: bool = False
 ) -> Iterator[tuple[int, Framed | None]]:
-    """Yield the index of each record whose `part` is not null, and how that part names its schema.
+    """Yield the index and the parsed frame of each record whose `part` is not null.
 
-    Payloads are complete only with `is_whole`. Raises DecodeError if a length does not fit.
+    The frame is None if the part carries no schema id. Its payload is truncated unless `is_whole`
+    is set. Raises DecodeError if a length in a record is inconsistent.
     """
     is_key = part == "key"
     name = KEY_HEADER if is_key else VALUE_HEADER

@@ -1,13 +1,15 @@
-"""Checks the content of records against their schemas, in a process of its own.
+"""Checks the content of records against their schemas, in a child process of the broker.
 
 The libraries that decode hold the GIL, so a thread would stall the event loop. The process starts
-with the first batch, and ends when its input closes. Batches take turns in it:
+with the first batch, and exits when its input closes. It works on one batch at a time. A *turn* is
+one request and its response. A batch that needs longer than TURN_SECONDS is continued in a later
+turn, so that it does not block other batches.
 
     request   a line of JSON (see `Worker._exchange`), then the records as the client sent them
     response  a line of JSON (see `_TurnResult`)
 
-A time-out refuses no record. The producer receives an error that it retries, and the check of the
-same batch then continues where it stopped.
+If a batch exceeds its time limit, its records are not rejected as invalid. The producer receives a
+retriable error. When it sends the same batch again, the check continues where it stopped.
 """
 
 from __future__ import annotations
@@ -35,15 +37,16 @@ from ottla.schemas.state import Content
 logger = logging.getLogger(__name__)
 
 BATCH_SECONDS_MAX: Final = 20
-"""The time limit for one batch, which is less than clients wait for a response. A turn that lasts
-this long ends the process.
+"""The time limit for one batch, which is less than clients wait for a response.
+
+If a single turn lasts this long, SIGALRM kills the child process.
 """
 TURN_SECONDS: Final = 2.0
 """After this time, the process finishes its record and lets other batches go first."""
 _WARNING_INTERVAL_SECONDS: Final = 60
 _UNFINISHED_JOBS_MAX: Final = 1_000
 ERRORS_MAX: Final = 1_000
-"""How many refused records the response names for one batch."""
+"""The most rejected records that the response lists for one batch."""
 _FAULT_CHARACTERS_MAX: Final = 300
 _SCHEMA_CACHE_CHARACTERS_MAX: Final = 4_000_000
 """If the parsed schemas have more characters than this, the process forgets them all before the
@@ -52,11 +55,13 @@ next batch.
 _START_CODE: Final = f"from {__name__} import serve; serve()"
 
 Faults = tuple[int, list[tuple[int, str]]]
-"""The number of refused records, and the first ERRORS_MAX of them."""
+"""The number of rejected records, and (index, reason) for the first ERRORS_MAX of them."""
 _LazySchema = Callable[[], Schema | InvalidSchema]
 _ResolvedSchema = tuple[str, str, tuple[tuple[str, str], ...]]
-"""A schema's kind, its text and its referenced texts. The texts are needed because a reference's
-subject and version can later mean another schema.
+"""A schema's kind, its text and the texts of the schemas that it references.
+
+This is a cache key. It contains the texts because a reference's subject and version can later point
+to another schema.
 """
 
 
@@ -93,7 +98,10 @@ class Worker:
         self._thread = ThreadPoolExecutor(1, "schema-validation")
         self._process: ChildProcess | None = None
         self._schema_numbers: dict[_ResolvedSchema, int] = {}
-        """The number of each schema that the process has received."""
+        """The index of each schema in the child process's cache.
+
+        Requests refer to schemas by it.
+        """
         self._unfinished_jobs: dict[bytes, int] = {}
         """How many records of each unfinished job are known to be valid, by the job's digest."""
         self._cached_characters = 0
@@ -119,7 +127,7 @@ class Worker:
                 )
 
     def close(self) -> None:
-        """End the process after the batches that wait."""
+        """Stop the child process once the turns that are already queued have run."""
         self._thread.submit(self._stop)
 
     def _check(self, job: Job) -> _TurnResult:
@@ -132,7 +140,8 @@ class Worker:
             if status == -signal.SIGALRM:
                 cause = f"the check took over {BATCH_SECONDS_MAX} s"
             turn = _TurnResult(refused=0, faults=[], next_index=first, obstacle=cause)
-        if turn.obstacle and time.monotonic() >= self._next_warning:  # some clients drop reasons
+        # The reason is logged, because some clients discard the one in the response.
+        if turn.obstacle and time.monotonic() >= self._next_warning:
             self._next_warning = time.monotonic() + _WARNING_INTERVAL_SECONDS
             logger.warning("the full check of a batch did not finish: %r", turn.obstacle)
         if turn.next_index:
@@ -184,10 +193,10 @@ def _digest(job: Job) -> bytes:
 
 def serve() -> None:
     """Run the validation process: serve requests from the standard input until it closes."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the node
-    signal.signal(signal.SIGALRM, signal.SIG_DFL)  # ends the process also inside a library
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the node handles Ctrl-C
+    signal.signal(signal.SIGALRM, signal.SIG_DFL)  # kills the process even inside C code
     responses = os.fdopen(os.dup(1), "wb")
-    os.dup2(2, 1)  # what a library prints is no response
+    os.dup2(2, 1)  # a library's prints must not mix with the responses
     parsed: list[_LazySchema] = []
     while (line := sys.stdin.buffer.readline()).endswith(b"\n"):
         request = json.loads(line)
@@ -210,7 +219,7 @@ def _parse_schema(kind: str, text: str, references: Mapping[str, str]) -> Schema
         return parse(kind, text, references)
     except Undecided:
         raise
-    except InvalidSchema as error:  # another registry has accepted it
+    except InvalidSchema as error:  # another registry may have stored a schema that is invalid here
         return error
 
 
@@ -244,7 +253,8 @@ def _validate_records(
             fault = f"the {part} does not fit schema {framed.schema}: {error}"
         is_first_fault = fault is not None and refused == 0
         if deadline is None or is_first_fault:
-            # One fault decides the batch. The search for more ends well before the alarm.
+            # One invalid record rejects the whole batch. The search for further invalid records
+            # gets half of the time limit, so that it ends well before SIGALRM.
             signal.alarm(request["seconds"])
             seconds = request["seconds"] / 2 if fault else request["turn_seconds"]
             deadline = time.monotonic() + seconds
@@ -260,6 +270,6 @@ def _interrupted_result(
     refused: int, faults: list[tuple[int, str]], index: int, obstacle: str = ""
 ) -> _TurnResult:
     """Return the result of a turn that ends before the record `index`."""
-    if refused:  # one fault decides the batch, so the other records need no check
+    if refused:  # one invalid record rejects the batch, so the rest needs no check
         return _TurnResult(refused, faults, obstacle=obstacle)
     return _TurnResult(refused, faults, next_index=index, obstacle=obstacle)

@@ -1,4 +1,11 @@
-"""Creates the components of a broker and connects them."""
+"""Creates the components of a broker and connects them to each other.
+
+This module contains only the wiring. Request handlers reach the components through
+`Broker.services`. Several components send requests to their counterparts on other brokers: a
+`BrokerLinks` (a *link*) is the client for one such internal method, and a `LinkService` is its
+server. Optional features, such as the archive for backups and tiered storage, are imported only if
+they are used.
+"""
 
 from __future__ import annotations
 
@@ -271,7 +278,9 @@ class Broker:
         clock: Clock,
         tls: Reloadable[NodeTls],
     ) -> None:
-        """Create the share coordinator and the dead letter writer, with their links."""
+        """Create the share coordinator and the dead letter writer, with their clients for other
+        brokers.
+        """
         node_id, cluster_id = settings.node_id, settings.cluster_id
         self._state_links, self._dead_letter_links = (
             BrokerLinks(method, node_id, cluster_id, cache, lambda: tls.current().dialling)
@@ -338,6 +347,9 @@ class Broker:
     def _open_confirmation(
         self, settings: NodeSettings, cache: MetadataCache, tls: Reloadable[NodeTls]
     ) -> Confirmation:
+        """Create the component that asks other nodes whether this broker has been replaced as a
+        leader.
+        """
         node_id, cluster_id = settings.node_id, settings.cluster_id
         self._role_links = BrokerLinks(
             "Roles", node_id, cluster_id, cache, lambda: tls.current().dialling, reaches_fenced=True
@@ -472,10 +484,11 @@ class Broker:
         return mirror
 
     async def prefetch_producer_ids(self) -> None:
-        """Keep a block of producer ids in advance, until cancelled.
+        """Fetch a block of producer ids before it is needed, and repeat that until cancelled.
 
-        A cluster without topics needs none. It may also be waiting for a restore, which moves the
-        counter of producer ids.
+        Nothing is fetched while the cluster has only internal topics. Such a cluster needs no ids
+        yet, and it may be waiting for a restore from a backup, which moves the counter of producer
+        ids.
         """
         cache, producer_ids = self.services.metadata, self.services.producer_ids
 
@@ -524,6 +537,7 @@ class Broker:
 def _apply_cordons(
     node_id: int, cache: MetadataCache, logs: LogManager, delta: MetadataDelta
 ) -> None:
+    """Tell the log manager which log directories are cordoned, that is, closed to new replicas."""
     if delta.snapshot or delta.configs:
         paths = (directory.path for directory in logs.directories)
         logs.cordon(cordoned_paths(cordon_setting(cache.state, node_id), paths))

@@ -1,4 +1,4 @@
-"""The settings of the archive, which serves backups and tiered storage."""
+"""The settings of the archive: the folder or bucket that stores backups and tiered records."""
 
 from __future__ import annotations
 
@@ -10,8 +10,10 @@ from storage.process.setting_fields import NEEDS_NOTHING, setting
 
 @dataclass(frozen=True, slots=True)
 class ArchiveSettings:
-    """The archive's settings. The URL is checked at once, so no message can repeat a credential in
-    it.
+    """The archive's settings.
+
+    The URL is validated on construction. A URL that contains a credential is thus rejected before a
+    log line or an error message can print it.
     """
 
     url: str | None = setting(

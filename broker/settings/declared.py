@@ -1,7 +1,9 @@
 """Lists the settings that a settings class declares, and reads their values.
 
-A settings class declares settings with its fields (storage/process/setting_fields.py). A field may
-also hold another settings class, whose settings then belong to the whole.
+A *settings class* is a dataclass whose fields declare settings (storage/process/setting_fields.py).
+A field may also be another settings class, a *section*, whose settings count as those of the outer
+class. A *topic default* is a broker setting, such as log.retention.ms, that provides the default of
+a topic setting.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ TOPIC_SETTING_NAMES: Final[Mapping[str, str]] = {
 _TYPES: Final[Mapping[object, ConfigType]] = {
     bool: ConfigType.BOOLEAN,
     bool | None: ConfigType.BOOLEAN,
-    int: ConfigType.LONG,  # the allowed range is not the type's; 64 bits hold every number
+    int: ConfigType.LONG,  # LONG fits every number; the setting declares its own range
     str: ConfigType.STRING,
     str | None: ConfigType.STRING,
 }
@@ -78,7 +80,10 @@ def _declared(settings_type: type) -> Mapping[str, SettingSpec]:
 
 
 def _section_role_and_needs(settings_type: type, holder: tuple[str, ...]) -> tuple[str, str]:
-    """Return the role and the `needs` of a field, each from the innermost section that has one."""
+    """Return the node role that reads a field, and the field's prerequisite (`needs`).
+
+    Each comes from the innermost enclosing section that declares one.
+    """
     role, needs = ANY_ROLE, NEEDS_NOTHING
     for name in holder:
         field, settings_type = next(

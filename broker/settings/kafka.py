@@ -31,8 +31,8 @@ RAISED_TO_MINIMUM: Final = frozenset(
 )
 """The settings for which Kafka allows lower values than Ottla does.
 
-A node reads such a value as the minimum. The minimum has the same meaning, or is the shortest pause
-or the smallest size that works.
+A node raises a lower value to Ottla's minimum instead of rejecting it. That is harmless: either the
+minimum means the same as the lower value, or it is the shortest pause or smallest size that works.
 """
 
 _NODE_LISTENERS_REASON: Final = (
@@ -111,7 +111,9 @@ KAFKA_ALIASES: Final[Mapping[str, tuple[str, int]]] = {
 The entries are in Kafka's order of precedence.
 """
 UNSOLVED_MARKER: Final = "unsolved.problems"
-"""The name that marks an incomplete converted file. It is not a setting, so every node refuses it.
+"""The key that marks a settings file as incompletely converted from Kafka's.
+
+It is not a setting, so no node starts while the file contains it.
 """
 
 

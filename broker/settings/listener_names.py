@@ -1,11 +1,11 @@
-"""Names of settings that belong to one client listener, as in Kafka.
+"""Parses the names of settings that apply to only one client listener, as in Kafka.
 
     listener.name.sasl_ssl.ssl.key.location     in a file
     OTTLA_LISTENER_NAME_SASL_SSL_SSL_KEY_LOCATION     as a variable
 
-They stand for a value of ``ssl.key.location`` that only the listener SASL_SSL has. The name of a
-listener has no dot, but it may have underscores. In a variable, the known settings therefore decide
-where the name of the listener ends.
+Both examples set ``ssl.key.location`` for the listener SASL_SSL alone. The name of a listener has
+no dot, but it may have underscores. In an environment variable, no separator therefore shows where
+that name ends. It is found by matching the end of the variable's name against the known settings.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
 """Loads a settings class from a TOML file and the environment.
 
-Names are Kafka's (``log.segment.bytes``). In the environment they are ``OTTLA_LOG_SEGMENT_BYTES``,
-and the environment wins. Single listeners may have values of their own (listener_names.py). Spaces,
-quotes and line ends around the value of a variable are removed. Errors name the line or the
-variable, and the allowed values.
+A *settings class* is a dataclass whose fields declare settings (declared.py). Names are Kafka's
+(``log.segment.bytes``). In the environment they are ``OTTLA_LOG_SEGMENT_BYTES``, and a variable
+overrides the file. Some settings can be overridden per listener (listener_names.py). Spaces, quotes
+and line ends around the value of a variable are removed. Errors name the line or the variable, and
+the allowed values.
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ class LoadedSettings(Generic[Settings]):
     sources: Mapping[str, str]
     unknown_variables: tuple[str, ...]
     of_listeners: Mapping[ListenerSetting, Any]
-    """The values that single listeners have of their own."""
+    """The values of the per-listener settings, `listener.name.NAME.*`."""
 
     def describe(self) -> list[str]:
         """Return a line with the name, value and source of each given setting. Secrets
@@ -147,7 +148,9 @@ def load(
         {variable: strip_quotes(environment[variable]) for variable in unknown},
         [spec for name, spec in known.items() if name not in given_values],
     )
-    # Fields made by value_of() have no default of their own. Topics have theirs elsewhere.
+    # A field made by value_of() copies another field's setting and has no default, so the declared
+    # defaults are passed explicitly. Topic defaults are left out, because the topic settings have
+    # their own default values.
     defaults = {name: spec.default for name, spec in known.items() if name not in TOPIC_DEFAULTS}
     settings = settings_type(
         **_constructor_arguments(
@@ -160,8 +163,10 @@ def load(
 def _refuse_other_units(unknown: Mapping[str, str], unset: Iterable[SettingSpec]) -> None:
     """Raise ConfigError for a variable in the wrong unit, such as OTTLA_LOG_RETENTION_HOURS.
 
-    A value that equals the default is accepted. Ignoring any other value could delete records too
-    early. So could applying it, on a node that has run without it.
+    Ottla does not read such a variable. If its value equals the default, that does no harm.
+    Otherwise neither choice is safe: ignoring a longer retention deletes records too early, and so
+    does applying a shorter one on a node that has been running without it. The operator must
+    decide.
     """
     by_stem = {
         environment_name(spec.name).rpartition("_")[0]: spec
@@ -185,7 +190,7 @@ def _refuse_other_units(unknown: Mapping[str, str], unset: Iterable[SettingSpec]
 def read_with_unit(spec: SettingSpec, value: Any, where: str) -> Any:
     """Read a value from a file or a variable, where it may have a unit, as in "7d" or "1GiB".
 
-    Requests may not use units, since Kafka refuses them.
+    Values in admin requests do not pass through here, because Kafka accepts no units in them.
     """
     try:
         value = setting_value(spec.name, value) if isinstance(value, str) else value

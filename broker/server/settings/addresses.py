@@ -1,4 +1,8 @@
-"""Checks the addresses of a node."""
+"""Checks a node's listener and controller addresses for conflicts and likely mistakes.
+
+A node has up to four kinds of listeners: `listeners` for Kafka clients, `internal.listener` for
+requests from other nodes, `raft.listener` for Raft between controllers, and `http.listener`.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +64,7 @@ def loopback_name_warnings(settings: NodeSettings) -> list[str]:
         try:
             addresses = [address for *_, address in socket.getaddrinfo(host, None)]
         except (OSError, UnicodeError):
-            continue  # binding reports it
+            continue  # the node reports this error when it binds the listener
         ips = sorted({str(ip) for ip, *_ in addresses})
         if all(map(is_loopback, ips)):
             warnings.append(
@@ -128,8 +132,9 @@ def _own_voter_warnings(settings: NodeSettings) -> Iterator[str]:
 def _bootstrap_warnings(settings: NodeSettings) -> Iterator[str]:
     """Warn if controller.quorum.bootstrap.servers seems to name no internal listener.
 
-    The mistake is likely: Kafka's controllers have only one listener, and a client can bootstrap
-    from any broker.
+    The setting must contain the controllers' internal.listener. Users of Kafka are likely to enter
+    the Raft port or a client port instead, because Kafka's controllers have only one listener, and
+    its clients can bootstrap from any broker.
     """
     internal = settings.addresses.internal(), settings.addresses.advertised_internal()
     bootstrap_ports = {address.port for address in settings.addresses.controllers()}

@@ -1,4 +1,8 @@
-"""Finds unusable and dangerous settings before anything is opened."""
+"""Validates a node's settings before the node opens its logs and listeners.
+
+Settings that cannot work raise ConfigError. Settings that work but are dangerous, such as a
+plaintext listener on a public address, produce warnings.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,8 @@ from storage.process.setting_fields import LISTENER_PREFIX
 def validate(settings: NodeSettings, *, tries_grpc: bool = False) -> list[str]:
     """Raise ConfigError for settings that cannot work, and return warnings of dangerous ones.
 
-    `tries_grpc` adds a check that a node makes when it starts. The process may not fork afterwards.
+    With `tries_grpc`, the certificates for TLS between nodes are also tested with gRPC, as a
+    starting node does. The process must not fork after it has used gRPC.
     """
     checks = _checks(settings, reads_files=True, tries_grpc=tries_grpc)
     warnings = list(settings.remarks)
@@ -196,7 +201,8 @@ def _check_advertised_internal(settings: NodeSettings) -> None:
 def _require_values(settings: NodeSettings) -> None:
     """Raise ConfigError if a required setting is empty.
 
-    A variable that is set to nothing, as by ``${NAME:-}``, empties its setting.
+    This can happen although the setting has a default: an empty environment variable, as from
+    ``${NAME:-}``, overrides the default with an empty value.
     """
     needed = {"process.roles": settings.identity.process_roles}
     if settings.identity.is_broker:

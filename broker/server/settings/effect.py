@@ -1,7 +1,8 @@
-"""Finds settings that a node was given, but that have no effect on it.
+"""Warns of settings that a node was given, but that have no effect on it.
 
-The declarations say which role reads a setting, and what else the setting needs
-(storage/process/setting_fields.py). This module compares them with the node. Pure.
+Each setting declares which role reads it, and what prerequisite it has, such as a TLS listener or
+another setting (storage/process/setting_fields.py). This module compares those declarations with
+the node's roles and settings. It does no I/O.
 """
 
 from __future__ import annotations
@@ -22,9 +23,9 @@ from storage.process.setting_fields import (
 )
 
 _FOLDER_SETTINGS: Final = frozenset({"log.dirs", "metadata.log.dir"})
-"""The container image sets both of these folders, because it serves every role.
+"""The container image sets both of these folders, because one image serves every role.
 
-The folder of another role is therefore reported only if just one of the two is set.
+If both are set, the folder of a role that the node lacks therefore causes no warning.
 """
 _NEW_TOPIC_SETTINGS: Final = ("num.partitions", "default.replication.factor")
 
@@ -72,7 +73,8 @@ def _listener_kinds(listeners: Sequence[ClientListener]) -> dict[str, bool]:
 def _lacks_prerequisite(spec: SettingSpec, value: Any, present: Mapping[str, Any]) -> bool:
     """Whether the setting has no effect because something that it needs is missing.
 
-    A default or empty value does not count, because templates of settings files are full of them.
+    Returns False if the value is the default or empty, because templates of settings files list
+    many such values.
     """
     return bool(spec.needs) and not present[spec.needs or ""] and value not in (spec.default, "")
 

@@ -1,4 +1,8 @@
-"""Decides who may reach the console and the HTTP API on the HTTP listener."""
+"""Decides whether the web console and the HTTP API are served, and if they need TLS and a login.
+
+The HTTP listener has no security settings of its own for this. It follows one of the broker's Kafka
+client listeners: the one in `http.client.listener.name`, or else the most secure one.
+"""
 
 from __future__ import annotations
 
@@ -19,10 +23,11 @@ from ottla.protocol.extensions.registry_address import LOGIN, URLS
 
 @dataclass(frozen=True, slots=True)
 class Exposure:
-    """Who may reach the console and the HTTP API. Pure.
+    """The conditions under which the console and the HTTP API are served.
 
-    Their users are treated like the clients of one client listener, so HTTP never opens more than
-    that listener does.
+    Their users are treated like the clients of one client listener, so HTTP never grants more
+    access than that listener does. The rows are the client listener's security, and the columns are
+    where the HTTP listener is bound. "By name" means as the user in an optional client certificate.
 
         the listener has                on loopback             beyond loopback
         no authentication               anonymous               closed
@@ -38,7 +43,7 @@ class Exposure:
     needs_tls: bool = False
     needs_login: bool = False
     closed: str | None = None
-    """Why nobody is served, as a sentence."""
+    """The reason why the console and the API are not served, or None if they are served."""
     warnings: tuple[str, ...] = ()
     has_certificate: bool = True
     """Whether the listener has a certificate. If not, only a proxy can provide the needed TLS."""
@@ -65,7 +70,8 @@ def exposure_of(settings: NodeSettings) -> Exposure:
             f"listener {name} has sasl.oauthbearer.allow.unsecured.tokens, and other machines can "
             "reach http.listener: each of them could be any user; remove that setting"
         )
-        # With the name, HTTPS keeps its certificate, so that clients can read the reason.
+        # The listener's name is passed on so that HTTPS still uses its certificate. Clients can
+        # then connect and read the reason.
         return Exposure(name, closed=closed, warnings=(f"no console and no HTTP API: {closed}",))
     if not is_loopback(http.host) and not web.published_on_loopback:
         if (has_tls or web.trusted_proxies) and (has_sign_on or _authenticates(listener)):

@@ -1,6 +1,7 @@
 """Checks the folders in which a node keeps its data.
 
-A folder that exists is never refused for its name: an earlier version may have made it.
+A suspicious name, such as one with quotes or a leading `~`, is an error only if the folder does not
+exist yet. An existing folder may contain data that an earlier version of Ottla wrote.
 """
 
 from __future__ import annotations
@@ -65,9 +66,10 @@ def check_folders(settings: IdentitySettings) -> list[str]:
 
 
 def refuse_kafka_data(setting: str, folder: str) -> None:
-    """Raise ConfigError if only Apache Kafka has used `folder`.
+    """Raise ConfigError if `folder` contains Apache Kafka's files, and Ottla has never used it.
 
-    A broker would set Kafka's topics aside.
+    A broker that started on this folder would rename Kafka's partition folders to take them out of
+    use.
     """
 
     def contains(*names: str) -> bool:

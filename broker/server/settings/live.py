@@ -21,10 +21,11 @@ class LiveSettings:
     """The current settings of a node: its file, overridden by the values set at run time.
 
     A value in the cluster's metadata, for this broker or for all brokers, takes precedence over the
-    file (ottla/core/configs/broker_configs.py). The defaults of topics are read from the metadata
-    where they are used, because a change of them requires checking all topics again.
+    file (ottla/core/configs/broker_configs.py). Topic defaults are not handled here. The code that
+    uses them reads them from the metadata, because all topics must be checked again when a default
+    changes.
 
-    `base` has the settings from the file and the environment.
+    `base` has the settings from the file and the environment. `now` has the effective settings.
     """
 
     def __init__(self, base: NodeSettings, cache: MetadataCache) -> None:
@@ -60,7 +61,8 @@ class LiveSettings:
         try:
             self.now = with_texts(self.base, values)
         except ConfigError as error:
-            # The controller has accepted the value, so it may be running another release.
+            # The controller accepted a value that this node rejects. The two may run different
+            # releases.
             logger.error("a setting changed at run time is not used: %s", error)
             return
         for name in sorted(values.keys() | self._run_time_values.keys()):

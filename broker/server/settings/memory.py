@@ -1,4 +1,8 @@
-"""Fits the defaults of a node's settings to its memory limit. Pure."""
+"""Lowers the default sizes of a broker's buffers so that they fit into its memory limit.
+
+A value that the operator has set is never lowered; if it is too large, it causes a warning. This
+module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,11 @@ _BUFFER_SETTINGS: Final = {
 def fit_to_memory(
     loaded: LoadedSettings[NodeSettings], container_bytes: int | None, nodes: int
 ) -> LoadedSettings[NodeSettings]:
-    """Lower the defaults for one of `nodes` in a container. Warn of values that cannot fit."""
+    """Return the settings with buffer defaults that fit this node's memory.
+
+    `container_bytes` is the container's memory limit, or None if there is none. `nodes` is the
+    number of nodes that share it. Warnings are added to the settings' `remarks`.
+    """
     memory = replace(loaded.settings.memory, nodes=nodes)
     settings = replace(loaded.settings, memory=memory)
     limit_bytes = memory.node_bytes(container_bytes)
@@ -72,7 +80,8 @@ def fit_to_memory(
     replication = replace(
         replication,
         tail_bytes=budget.bytes_for(BufferKind.REPLICATION_TAILS, replication.tail_bytes),
-        # One partition must leave credit for the others.
+        # Credit limits the replication bytes in flight. The total is at least twice the limit of
+        # one partition, so that one partition cannot use all of it.
         credit_bytes=max(credit_bytes, 2 * replication.partition_credit_bytes),
     )
     return replace(

@@ -8,6 +8,7 @@
     security.py      certificates, SASL, users and the authorizer
     report.py        a conversion as the text of a settings file
 
-A result without problems passes every check of a node that reads no file, and is not less safe than
-its source. No problem or note contains a secret.
+A conversion reports *problems*, which the user must fix, and informational *notes*. Neither
+contains a secret. A result without problems passes all of a node's settings checks except those
+that read files, which are not run. It is also at least as secure as the Kafka configuration.
 """

@@ -1,4 +1,9 @@
-"""Converts Kafka's properties into Ottla's settings, and checks the result as a node would."""
+"""Converts Kafka's properties into Ottla's settings, and checks the result as a node would.
+
+`convert` runs a series of steps on a shared `ConversionDraft`. The *source* is the Kafka
+configuration. A step records a *problem* if the user must fix something before a node may start,
+and a *note* for information.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +39,8 @@ _PLACEHOLDER: Final = re.compile(r"\$\{.*\}|\{\{.*\}\}")
 _PRINTABLE_NAME: Final = re.compile(r"port|[a-z]+(\.[\w-]+)+")
 """Matches the names that are safe to print.
 
-Any other name may be a line of a password or key whose backslash is missing.
+If a password or key spans several lines and a continuation backslash is missing, its next line is
+parsed as a property name. Printing such a name would leak the secret.
 """
 
 
@@ -69,9 +75,10 @@ def convert(
 ) -> Conversion:
     """Convert the configuration of one node. Ottla's own settings among `properties` are kept.
 
-    A listener without a host advertises `hostname`. `defaults` are Ottla's settings for what the
-    source leaves open, and `overrides` replace the source's. With `guesses_lone_broker`, a broker
-    of ZooKeeper that shows no sign of other brokers becomes a cluster of one node.
+    A listener without a host advertises `hostname`. `defaults` are Ottla's settings that apply if
+    `properties` lacks them, and `overrides` replace values in `properties`. With
+    `guesses_lone_broker`, a ZooKeeper-mode broker whose settings suggest no other brokers becomes a
+    cluster of one node.
     """
     draft = ConversionDraft({name: value.strip() for name, value in properties.items()})
     _convert_names_and_units(draft)
@@ -139,7 +146,9 @@ def _convert_special_values(draft: ConversionDraft) -> None:
     for name in ("socket.send.buffer.bytes", "socket.receive.buffer.bytes"):
         if draft.number(name, 0) == _KAFKA_DEFAULT_BUFFER_BYTES:
             draft.drop(name, "Kafka's default would slow distant clients; buffers grow as needed")
-    if "broker.heartbeat.interval.ms" in values:  # Ottla's default needs faster heartbeats
+    # Ottla's default session timeout needs faster heartbeats than Kafka's, so Kafka's default
+    # timeout is used.
+    if "broker.heartbeat.interval.ms" in values:
         values.setdefault("broker.session.timeout.ms", "9000")
     is_tiered = values.get("remote.log.storage.system.enable", "").lower() == "true"
     if is_tiered and "ottla.archive.url" not in values:
@@ -147,7 +156,7 @@ def _convert_special_values(draft: ConversionDraft) -> None:
 
 
 def _convert_cluster_id(draft: ConversionDraft) -> None:
-    """Derive a valid cluster id from any other text, which Kafka would accept.
+    """If cluster.id is free text, which Kafka accepts and Ottla does not, replace it by its hash.
 
     Every node derives the same id from the same text.
     """

@@ -1,4 +1,9 @@
-"""Separates Kafka's listeners into those of clients, which stay, and those of controllers."""
+"""Converts Kafka's listeners, as one step of converting a Kafka configuration to Ottla's.
+
+In Ottla, `listeners` contains only the listeners for clients, and this step keeps those. It removes
+Kafka's controller listeners from the setting. quorum.py then derives Ottla's listeners between
+nodes from the returned `Listeners`.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +34,7 @@ class Listeners:
     advertised_hosts: dict[str, str]
     """The advertised host of each listener, by the listener's name."""
     protects_nodes: bool
-    """Whether Kafka uses TLS or SASL between nodes, and the user has not waived that."""
+    """Whether Kafka uses TLS or SASL between nodes, and the user has not set allow.plaintext."""
 
 
 def convert_listeners(draft: ConversionDraft, hostname: str | None) -> Listeners:
@@ -45,7 +50,7 @@ def convert_listeners(draft: ConversionDraft, hostname: str | None) -> Listeners
     )
     if (
         inter_broker_name != "CONTROLLER"
-    ):  # never serves clients, even if the source does not list it
+    ):  # Such a listener is for controllers, even if controller.listener.names omits it.
         controller_names.append("CONTROLLER")
     protocols = _protocols_by_listener(draft, controller_names)
     bound = _parse(draft, "listeners", protocols)
@@ -114,7 +119,8 @@ def convert_listeners(draft: ConversionDraft, hostname: str | None) -> Listeners
 def _normalize_name(text: str) -> str:
     """Return a listener's name in capitals, with underscores for hyphens.
 
-    Ottla's names have no hyphen, so that they fit into variables. Clients never see them.
+    Ottla's listener names have no hyphen, so that they fit into names of environment variables.
+    Renaming is safe, because clients never see the names.
     """
     return text.strip().upper().replace("-", "_")
 

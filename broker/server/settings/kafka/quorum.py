@@ -1,11 +1,14 @@
-"""Converts a node's roles, its controllers, and the listeners between nodes.
+"""Converts a Kafka node's roles, controllers and listeners between nodes to Ottla's settings.
+
+Ottla's listeners between nodes (left) are derived from Kafka's (right):
 
     internal.listener of a controller     Kafka's controller listener
     raft.listener                         the same, with the port + 500
     internal.listener of other nodes      Kafka's inter-broker listener, with the port + 500
 
-Each node is converted alone, and all must arrive at the same voters. So the distance is fixed. It
-is not 1, 1,000 or 10,000, because many setups have their other listeners there.
+Each node's configuration (the *source*) is converted without seeing those of the other nodes, yet
+all nodes must compute the same addresses for the voters. The port offset is therefore a constant.
+It is not 1, 1,000 or 10,000, because many setups have their other listeners there.
 """
 
 from __future__ import annotations
@@ -142,7 +145,9 @@ def _set_controller_addresses(
             draft.notes.append(
                 "this node is the only controller, and accepts nodes only on loopback"
             )
-            if draft.number(_OFFSETS_FACTOR, 3) == 1:  # Testcontainers lowers only this factor
+            # Testcontainers lowers only this factor, so the other internal topics get one replica
+            # too.
+            if draft.number(_OFFSETS_FACTOR, 3) == 1:
                 default_to_one_replica(draft)
     bound = _set_internal_listener(draft, bound, own_address)
     draft.values.setdefault("raft.listener", str(_with_shifted_port(bound)))

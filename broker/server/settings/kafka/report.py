@@ -1,4 +1,7 @@
-"""Prints the conversion of a server.properties as a settings file, without its secrets."""
+"""Prints the conversion of a server.properties as a settings file, without its secrets.
+
+The node shows this text as its error message if it is started with a settings file of Kafka.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +21,9 @@ from ottla.core.text.redaction import without_secrets
 def report(text: str, path: str, hostname: str) -> str:
     """Return the error message for Kafka's settings file `text`, with the converted settings.
 
-    All lines but the first and the last are TOML. While a problem is open or a secret is left out,
-    they include a line that every node refuses.
+    All lines but the first and the last are TOML. If the conversion has problems, or secrets were
+    left out, the TOML includes an `unsolved.problems` line. No node starts with that line, so the
+    incomplete file cannot be used by mistake.
     """
     result = convert(
         parse_properties(text),

@@ -1,4 +1,8 @@
-"""Converts certificates, SASL, users and the authorizer. A lost protection is a problem."""
+"""Converts Kafka's settings for certificates, SASL, users and the authorizer to Ottla's.
+
+If Ottla cannot provide a protection that the Kafka configuration has, the setting is not dropped
+silently. It is recorded as a *problem*, which the user must resolve before a node may start.
+"""
 
 from __future__ import annotations
 
@@ -100,7 +104,7 @@ def _effective_name(draft: ConversionDraft, listener: ListenerAddress, name: str
 def _convert_stores(draft: ConversionDraft, listener: ListenerAddress) -> None:
     _convert_store(draft, listener, "ssl.keystore", "ssl.certificate.location", "ssl.key.location")
     client_auth = _effective_name(draft, listener, "ssl.client.auth")
-    if listener.uses_sasl:  # ignores the general value, as in Kafka
+    if listener.uses_sasl:  # As in Kafka, a SASL listener ignores the node-wide ssl.client.auth.
         client_auth = _prefix(listener) + "ssl.client.auth"
     if draft.values.get(client_auth, "none").lower() != "none":
         _convert_store(draft, listener, "ssl.truststore", "ssl.ca.location")
@@ -111,7 +115,8 @@ def _convert_store(
 ) -> None:
     """Point the settings in `files` at Kafka's key store or trust store.
 
-    A listener with its own store needs its own files, because the general files may trust more.
+    If the listener has its own store, the per-listener settings are set. Falling back to the
+    node-wide files could make the listener trust more certificates than it does in Kafka.
     """
     values, prefix = draft.values, _prefix(listener)
     has_own = any(
@@ -180,7 +185,9 @@ def _convert_reauthentication(draft: ConversionDraft, listener: ListenerAddress)
 
 
 def _convert_users(draft: ConversionDraft, with_sasl: list[ListenerAddress]) -> None:
-    """Collect the users of PLAIN's JAAS texts, and those of Bitnami's two lists."""
+    """Collect the users from the JAAS texts of SASL/PLAIN, or from the Bitnami image's variables
+    KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS.
+    """
     names = re.findall(r"[^,;\s]+", draft.values.pop("client.users", ""))
     passwords = re.findall(r"[^,;\s]+", draft.values.pop("client.passwords", ""))
     by_listener = {

@@ -1,4 +1,4 @@
-"""Reads Kafka's properties from the variables of its container images.
+"""Derives Kafka's properties from the environment variables that Kafka's container images read.
 
 apache/kafka, cp-kafka and wurstmeister/kafka read KAFKA_NAME, where `_` is a dot, `__` an
 underscore and `___` a hyphen. Bitnami's image reads KAFKA_CFG_NAME, some names also without CFG,
@@ -45,6 +45,7 @@ AFFECTS_SAFETY: Final = re.compile(
     r"retention\.(ms|minutes|hours|bytes)|cleanup\.policy|unclean|super\.users|allow\.everyone"
     r"|ssl\.client\.auth|replication\.factor|min\.isr"
 )
+"""Matches the properties whose wrong value could lose records or weaken access control."""
 _BITNAMI_ALIASES: Final = frozenset(
     {
         "log.retention.hours",
@@ -69,8 +70,9 @@ def properties_of(
 ) -> dict[str, str]:
     """Return the properties that Kafka would start with. Variables override a mounted `file`.
 
-    A variable that one image applies and another ignores keeps its name, if the difference affects
-    safety. `convert` reports it as a problem.
+    Some variables are applied by one image and ignored by another. If that difference affects
+    safety, the result contains the variable under its own name (KAFKA_...) instead of a property
+    name. `convert` reports such a name as a problem.
     """
     is_bitnami = any(map(_SIGNS_OF_BITNAMI.fullmatch, environment))
     properties = {**(file or {}), **_read_variables(environment, is_bitnami)}
@@ -165,7 +167,11 @@ def _bitnami_stores(properties: dict[str, str], *, is_pem: bool) -> dict[str, st
 
 
 def _restore_listener_name(name: str, listeners: list[str]) -> str:
-    """Restore a listener's name in a property: its underscores have become dots."""
+    """Repair the listener's name inside a `listener.name.*` property.
+
+    Converting a variable's name turned every underscore into a dot, including those in the
+    listener's name.
+    """
     for listener in sorted(listeners, key=len, reverse=True):
         dotted = f"{LISTENER_PREFIX}{re.sub('[_-]', '.', listener)}."
         setting = name.removeprefix(dotted)
