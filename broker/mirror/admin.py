@@ -1,4 +1,10 @@
-"""Changes the metadata of mirrors (controller/decisions/mirror_commands.py)."""
+"""Sends the controller the commands that change links and mirrored topics.
+
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. The
+controller applies the commands in controller/decisions/mirror_commands.py. Each stored link and
+mirrored topic has a *revision*. A change is a compare-and-set: it fails if the stored revision
+differs from the one in the command.
+"""
 
 from __future__ import annotations
 
@@ -59,8 +65,8 @@ class TopicUpdate:
 class MirrorAdmin:
     """Sends the commands that change mirrors to the controller.
 
-    When a call returns, all live brokers have the change, unless they are very slow. All methods
-    raise ProtocolError, with REQUEST_TIMED_OUT if the outcome is unknown.
+    When a call returns, all live brokers have applied the change, except for very slow brokers. All
+    methods raise ProtocolError, with REQUEST_TIMED_OUT if the outcome is unknown.
     """
 
     def __init__(self, commands: CommandSender, cache: MetadataCache) -> None:
@@ -69,7 +75,10 @@ class MirrorAdmin:
         self._rng = random.SystemRandom()
 
     async def put_link(self, link: MirrorLink) -> None:
-        """Create the link if its revision is 0. Otherwise compare and set the stored link."""
+        """Create the link if its revision is 0.
+
+        Otherwise replace the stored link, provided that the two revisions match.
+        """
         await self.change_topics((), link=link)
 
     async def delete_link(self, name: str) -> None:
@@ -84,9 +93,11 @@ class MirrorAdmin:
         link: MirrorLink | None = None,
         retained: Sequence[Uuid] = (),
     ) -> None:
-        """Compare and set all topics, or change none and raise INVALID_UPDATE_VERSION.
+        """Replace the mirror state of all `topics`, or change none and raise
+        INVALID_UPDATE_VERSION.
 
-        Revision 0 adopts a topic. The topics with the ids `retained` lose their retention by age.
+        An entry with revision 0 *adopts* an ordinary topic, which turns it into a mirrored one. For
+        the topics whose ids are in `retained`, deletion by age is switched off.
         """
         message = pb.ChangeMirror(
             link=None if link is None else mirror_link_message(link),
@@ -125,7 +136,10 @@ class MirrorAdmin:
         return errors
 
     async def follow(self, topics: Sequence[TopicUpdate]) -> dict[Uuid, ProtocolError]:
-        """Update the partitions and settings of copies. Return the errors, by topic id."""
+        """Update the partition counts and settings of mirrored topics to match the source.
+
+        Return the errors, by topic id.
+        """
         errors: dict[Uuid, ProtocolError] = {}
         for start in range(0, len(topics), COMMAND_TOPICS_MAX):
             message = pb.FollowTopics()

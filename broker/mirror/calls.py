@@ -1,4 +1,7 @@
-"""The calls that a broker's mirror serves: those of administrators, and those of other brokers.
+"""The types and the encoding of the calls that a broker's mirroring code serves.
+
+A *call* is a request that is not part of the Kafka protocol. It comes from an administrator (`ottla
+mirror ...`) or from another broker of this cluster.
 
 A call between brokers is the JSON array ``[name, arguments]``, and its response is any JSON.
 Dataclasses travel as objects, and bytes as hexadecimal text.
@@ -53,9 +56,9 @@ def _as_json(value: object) -> object:
 
 
 async def gather_or_cancel(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
-    """Run coroutines like `asyncio.gather`.
+    """Run coroutines like `asyncio.gather`, but cancel the others when one raises an error.
 
-    Each may pause, and the first error cancels the others.
+    Each coroutine runs under `run_coroutine`, so its long loops can yield to the event loop.
     """
     tasks = [asyncio.ensure_future(run_coroutine(coroutine)) for coroutine in coroutines]
     try:

@@ -1,4 +1,9 @@
-"""The context that the parts of a broker's mirror share."""
+"""The broker components and the messaging between brokers that all mirroring code shares.
+
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. The
+*runner* is the one broker that runs the periodic tasks of all links. A *call* is a request outside
+the Kafka protocol, and an *action* is a call from an administrator.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +38,8 @@ CALL_MS_MAX: Final = 10_000
 def runner_id(state: ClusterState) -> int | None:
     """Return the id of the broker that runs the links, or None if no broker is active.
 
-    Two brokers may run them for a moment, so each change is a compare-and-set.
+    The runner is the active broker with the lowest id. While a metadata change spreads, two brokers
+    may both act as the runner. Each change that a runner makes is therefore a compare-and-set.
     """
     return min((i for i, broker in state.brokers.items() if broker.active), default=None)
 
@@ -57,7 +63,7 @@ class MirrorContext:
     has_authorizer: bool
     allows_if_no_acl: bool
     check_group_settings: Callable[[Sequence[ConfigChange], Mapping[str, str]], None]
-    """Raises INVALID_CONFIG if changes of these settings exceed this broker's bounds."""
+    """Raises INVALID_CONFIG if changes of a group's settings exceed this broker's bounds."""
     topic_defaults: Mapping[str, str]
     """The defaults of topic settings from the node's settings file."""
     default_replication_factor: int
@@ -90,9 +96,9 @@ class MirrorContext:
             unsubscribe()
 
     def serve(self, name: str, handler: BrokerHandler) -> None:
-        """Register a call between brokers.
+        """Register the handler of a call between brokers.
 
-        `handler` receives parsed JSON and limits its own time.
+        `handler` receives the arguments as parsed JSON, and must enforce its own timeout.
         """
         self._handlers[name] = handler
 
@@ -119,6 +125,7 @@ class MirrorContext:
         return await self.call(broker_id, name, arguments, timeout_ms)
 
     async def respond(self, request: bytes) -> bytes:
+        """Serve an encoded call from a broker, and return the encoded result."""
         try:
             name, arguments = json.loads(request)
             handler = self._handlers[name]

@@ -1,4 +1,9 @@
-"""Builds a link from an administrator's request, and describes it without secrets. Pure."""
+"""Builds a link from an administrator's request, and describes a link without its secrets.
+
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. Its
+definition has the source's addresses, the credentials, and the patterns that select topics and
+groups. The module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -69,14 +74,15 @@ def changed_link(stored: MirrorLink, request: LinkRequest) -> MirrorLink:
     if request.login is not None:
         security = _with_login(security, request.login)
         if security.mechanism and request.secret is None:
-            # PLAIN or another authority could reveal the stored password to whoever changes the
-            # link.
+            # The stored password is not reused. By switching to SASL PLAIN or to another
+            # certificate authority, whoever changes the link could capture it.
             raise _invalid_request(
                 "another login or encryption needs the password again: add --from-password-file"
             )
     keeps_secret = security.key_pem or (security.mechanism and request.secret is None)
     if request.security is None and keeps_secret and set(link.bootstrap) - set(stored.bootstrap):
-        # Otherwise each administrator could read the password with a server of their own.
+        # Otherwise an administrator could point the link at their own server, and capture the
+        # password.
         option = "--from-config" if security.key_pem else "--from-password-file"
         raise _invalid_request(
             f"stored credentials are never used for a new address: give them again, with {option}"
@@ -142,8 +148,9 @@ def _with_login(stored: MirrorSecurity, change: LoginChange) -> MirrorSecurity:
 
 
 def _extract_certificates(text: str, what: str) -> str:
-    """Return the certificates in `text` without any key, since only `key_pem` counts as a
-    secret.
+    """Return the certificates in `text`, and drop any private key.
+
+    Only the field `key_pem` is treated as a secret, so a key in another field could be revealed.
     """
     found = _CERTIFICATE.findall(text)
     if text and not found:

@@ -1,4 +1,9 @@
-"""Collects what differs between a cluster and its source, and builds the remedies. Pure."""
+"""Collects what differs between a mirror and its source cluster, for the status of a link.
+
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*remedy* is the command or advice that resolves a difference, and the functions here build such
+commands. The module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +23,10 @@ SENTENCES_MAX: Final = 50
 
 
 class Differences:
-    """The differences of one kind.
+    """The differences of one kind, grouped into sentences.
 
-    Names with the same text share a sentence, and replace its `{}`.
+    If several topics or groups are added with the same text, they share one sentence. The list of
+    their names replaces the `{}` in the text.
     """
 
     def __init__(self, kind: str) -> None:
@@ -84,7 +90,7 @@ def exclude_groups_command(link: MirrorLink, names: Sequence[str]) -> str:
 def _exclusion_options(option: str, stored: Sequence[str], names: Sequence[str]) -> list[str]:
     """Return the options that exclude `names`.
 
-    The option replaces the stored patterns, so they are repeated.
+    The options replace all stored patterns of the link, so the result repeats the stored patterns.
     """
     added = [re.sub(r"[*?\[]", r"[\g<0>]", name) for name in names[:SHOWN_NAMES_MAX]]
     return [word for pattern in (*stored, *added) for word in (option, pattern)]

@@ -1,4 +1,10 @@
-"""The actions that create, list, change and delete links."""
+"""Serves the administrators' requests that create, list, change, pause, resume and delete links.
+
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*copy* is a local topic or partition that receives the records of the source. A copy is *stopped*
+after an error that no retry can fix. The *runner* is the one broker that runs the periodic tasks of
+all links. A *reversal* makes the former source mirror the promoted cluster. A *trial* is a dry run.
+"""
 
 from __future__ import annotations
 
@@ -73,7 +79,10 @@ class Links:
     async def _first_generation(self, link: MirrorLink, topics: Sequence[str]) -> int:
         """Return the generation of a new link, which is usually 0.
 
-        If a rebuilt cluster follows its former standby, the new link reverses that cluster's link.
+        The generation counts how often the direction between two clusters was reversed. The source
+        may be a promoted standby of this cluster, as when this cluster was rebuilt after a
+        failover. The new link then amounts to a reversal, and gets the next generation after the
+        source's link.
         """
         with contextlib.suppress(SourceError), contextlib.closing(Source(link)) as source:
             if len(topics) > 0 and await source.call(is_ottla, topics):
@@ -124,7 +133,8 @@ class Links:
         elif unchecked := [
             topic for topic, copy in stopped.items() if copy.reason == UNFINISHED_REASON
         ]:
-            # The copier misses extra records here if the source has deleted those offsets.
+            # The local log may have records that the source never had. If the source has deleted
+            # those offsets, the copier's comparison would not detect these records.
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST,
                 f"topic '{unchecked[0]}' cannot resume: its reversal has not ended; repeat "
@@ -192,7 +202,8 @@ class Links:
     ) -> None:
         """Replace stopped copies with new ones.
 
-        The stopped copies stay under other names, since no other copy of their records may exist.
+        The stopped copies are renamed and kept, because they may be the only place that still has
+        their records.
         """
         with _translate_source_errors(), contextlib.closing(Source(link)) as source:
             planned = await plan_mirrored_topics(self._context, link, source, [*stopped])
@@ -254,7 +265,8 @@ def _translate_source_errors() -> Iterator[None]:
 async def _check_no_cycle(link: MirrorLink, taken: set[str]) -> None:
     """Raise INVALID_REQUEST if the link would close a cycle of mirrors.
 
-    A cycle of any length selects a topic that this cluster has, and that the source mirrors.
+    `taken` are the selected topics that already exist in this cluster. In a cycle of any length,
+    one of them is itself a mirrored topic at the source.
     """
     with contextlib.closing(Source(link)) as source:
         if taken and (returning := sorted(taken & await source.call(_source_mirrored_topics))):

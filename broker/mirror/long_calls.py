@@ -1,7 +1,9 @@
-"""Lets an action outlast its request, since a slow network may delay it for any length of time.
+"""Lets a mirror command outlast its request, since a slow source cluster may delay it indefinitely.
 
-After a while the caller receives CallPendingError, and repeats its call to wait for the same work.
-Work ends when its callers have left. If the source is silent, the time-outs of `Source` end it.
+The command's handler (the *action*) runs as a background task. After RESPONSE_SECONDS_MAX the
+caller receives CallPendingError, and repeats its call to wait for the same task. The task is
+cancelled when no caller has waited for ABANDONED_SECONDS_MAX. If the source does not respond at
+all, the timeouts of `Source` end the task.
 """
 
 from __future__ import annotations
@@ -68,7 +70,8 @@ class LongCalls:
 def long_action(handler: AdminHandler, kind: type) -> AdminHandler:
     """Wrap an action so that it may outlast its request.
 
-    `kind` is the class of the action's arguments. The action's result must not depend on the user.
+    `kind` is the class of the action's arguments. Calls with equal arguments share one result, so
+    the result must not depend on the user.
     """
     calls = LongCalls()
 

@@ -1,6 +1,8 @@
-"""Keeps a client from creating a topic automatically that a link is about to create.
+"""Prevents the automatic creation of a topic that a mirror link is about to create.
 
-The link would never copy into that topic, and its clients would not see the source's records.
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. If a
+client's request created the topic first, it would be an ordinary topic. The link would never copy
+into it, and its clients would not see the source's records.
 """
 
 from __future__ import annotations
@@ -22,8 +24,8 @@ LISTING_CACHE_MS: Final = 1_000
 class Reservations:
     """Finds the topic names that links are about to create.
 
-    If a source does not respond, its last listing applies. Its outage must not stop the creation of
-    all topics.
+    If a source does not respond, its last known list of topics is used. An outage of the source
+    must not block the creation of all topics.
     """
 
     def __init__(self, context: MirrorContext) -> None:
@@ -33,6 +35,7 @@ class Reservations:
         """When each link's source was last listed, and the source's topics, by link name."""
 
     async def names_among(self, names: Collection[str]) -> set[str]:
+        """Return those of `names` that exist at a source and that its link selects."""
         requested_ms, reserved = self._context.clock.now_ms(), set[str]()
         links = self._context.state.mirror_links
         self._listings = {

@@ -1,4 +1,10 @@
-"""Assembles a broker's mirror components, and runs their tasks for each link."""
+"""Assembles a broker's mirror components, and runs their tasks for each link.
+
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. Every
+broker copies the mirrored partitions that it leads. One broker, the *runner*, also runs the tasks
+of each link: synchronizing topics, group offsets and ACLs, finishing promotions and failovers, and
+monitoring.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +34,8 @@ RESTART_MS: Final = 5_000
 class MirrorService:
     """Creates the parts of the mirror and runs their tasks.
 
-    A task that fails is restarted, because another cluster's response must not stop this broker.
+    A task that fails is restarted, because an unexpected response from another cluster must not
+    crash this broker.
     """
 
     def __init__(self, context: MirrorContext) -> None:
@@ -36,7 +43,8 @@ class MirrorService:
         self.copier = Copier(context)
         self._broker_tasks: list[Callable[[], Awaitable[None]]] = [self.copier.run]
         self._link_tasks: list[Callable[[str], Awaitable[None]]] = []
-        """The tasks that run for each link while this broker is the runner. They receive its name.
+        """The tasks that run for each link while this broker is the runner. Each receives the
+        link's name.
         """
         self._problems: list[Callable[[], Iterable[Problem]]] = []
         Links(context, LogTailReader(context, self.copier))

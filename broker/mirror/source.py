@@ -1,4 +1,7 @@
-"""The read-only client for a link's source cluster. It runs `ottla.client` in a thread.
+"""The read-only client for a cluster that is mirrored (the *source*).
+
+It runs the blocking `ottla.client` in a thread. A *link* is the stored definition of the mirror,
+with the source's addresses and credentials.
 
 A source may be far away. A function therefore asks all brokers at once (`Cluster.for_brokers`), and
 sends many requests before it waits (`Connection.request_all`).
@@ -84,7 +87,7 @@ class Source:
 
     @property
     def response_bytes(self) -> int:
-        """How much a fetch may request without delaying the link's other calls."""
+        """How many bytes a fetch may request without delaying the link's other requests."""
         return self._sockets.response_bytes
 
     def fits(self, link: MirrorLink) -> bool:
@@ -133,8 +136,9 @@ class Source:
     ) -> SourceTopics:
         """Describe topics like `topics`, but ask all brokers. Most of them must respond.
 
-        A broker that is cut off reports old ends and offsets without an error. Call this before
-        reading the facts for a switch or a verdict. Later calls use the broker with this view.
+        A broker that is isolated from its cluster reports outdated end offsets and group offsets
+        without an error. Call this before reading anything on which a promotion or a verification
+        depends. Later calls use the broker whose metadata was returned.
         """
         wanted = None if names is None else [*names]
 
@@ -205,7 +209,9 @@ class Source:
 
 
 def read_topics(cluster: Cluster, names: Collection[str] | None) -> SourceTopics:
-    """Return the newest view of the topics among a few brokers, and update `cluster`'s leaders."""
+    """Describe the topics with the newest metadata that a few brokers return, and update
+    `cluster`'s leaders.
+    """
     response = cluster.retry("listing the topics", lambda: cluster.metadata(names, compare=True))
     return _to_source_topics(cluster, response, is_complete=names is None)
 
@@ -268,7 +274,9 @@ class _SourceCluster(Cluster):
         self._cluster_id = link.source_cluster_id
         self._is_tls = link.security.is_tls
         self._has_threads = False
-        """Whether `_each` is running threads. Meanwhile, nothing may use the control connection."""
+        """Whether `_each` is running threads. Meanwhile, nothing may use the shared connection for
+        metadata requests (`Cluster.control`).
+        """
 
     def connection(self, node_id: int, timeout_ms: int | None = None) -> Connection:
         if not self._has_threads:
@@ -278,8 +286,8 @@ class _SourceCluster(Cluster):
     def close_ended_connections(self) -> None:
         """Close the connections that the source has closed since the last call, as in a restart.
 
-        The next round would otherwise fail, and report a difference although the source is back.
-        No request is in flight between calls, so a readable connection has ended.
+        The next call would otherwise fail, and report a difference although the source is back. No
+        request is in flight between calls, so a readable connection has ended.
         """
         known = [self._control, *self._connections.values()]
         idle = [

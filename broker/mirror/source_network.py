@@ -1,14 +1,16 @@
-"""The sockets to a source. They allow only reads, and time out only if no bytes arrive.
+"""The sockets to a mirrored cluster (the *source*). They send only requests that change nothing.
 
-The limit to reading applies to the bytes of each request, so it holds for every function of the
-client. FindCoordinator does not count as reading, because it makes a cluster create an internal
-topic.
+The check inspects the bytes of each request, so it covers every function of the client.
+FindCoordinator is not allowed, because it makes a cluster create an internal topic.
 
-On a slow line, a large response fills the routers' queues, and the link's other connections wait
-behind it. Fetches therefore request what the line carries in a second. A single batch can be
-larger. While it arrives, the other connections wait beyond their time-outs.
+A *link* is one mirror of a source, and has several connections. On a slow network, a large response
+fills the routers' queues, and delays the link's other connections. Fetches therefore request only
+as many bytes as the network carries in a second. A single batch can still be larger. While such a
+batch arrives, the other connections keep waiting beyond their timeouts. A read times out only if no
+bytes arrive, however long the whole response takes.
 
-No socket sets its receive buffer: that would stop the kernel from adapting it to the distance.
+No socket sets its receive buffer, because the kernel would then stop adapting the buffer to the
+latency.
 """
 
 from __future__ import annotations
@@ -40,7 +42,10 @@ T = TypeVar("T")
 SLOW_RESPONSE_SECONDS: Final = 1.0
 """A response is slow if its bytes take longer than this to arrive."""
 QUEUED_MS_MAX: Final = 60_000
-"""The longest that a silent connection waits behind slow responses, since it may be broken."""
+"""The longest that a connection without traffic waits while slow responses occupy the network.
+
+The wait is limited because the connection may be broken.
+"""
 FIRST_RESPONSE_BYTES: Final = 512 << 10
 RESPONSE_BYTES_MIN: Final = 32 << 10
 _GROWTH_MAX: Final = 4
@@ -125,7 +130,8 @@ class Sockets:
             self.is_closed = True
             for open_socket in self._open:
                 with contextlib.suppress(OSError):
-                    # The method of a TLS socket would let the other thread send in plain text.
+                    # Bypass `SSLSocket.shutdown`. It drops the TLS layer, so the thread that uses
+                    # the socket could send plain text.
                     socket.socket.shutdown(open_socket, socket.SHUT_RDWR)
 
 

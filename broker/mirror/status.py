@@ -1,6 +1,12 @@
-"""Sums the reports of a link's leaders, and finds its problems. Pure.
+"""Builds the status of a mirror link from the reports of the partition leaders, and finds its
+problems.
 
-A lag counts only while the source responds. Otherwise a dead link would look as if it kept up.
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*copy* is a local topic or partition that receives the records of the source. A *problem* is a fault
+that a node reports to `ottla doctor`. The module does no I/O.
+
+A lag of zero is reported only while the source responds. Otherwise a dead link would look as if it
+kept up.
 """
 
 from __future__ import annotations
@@ -66,7 +72,8 @@ def _lag_records(report: CopyReport) -> int | None:
     if start is None or end is None or age_ms is None or report.problem:
         return None
     lag = end - max(start, report.high_watermark)
-    # Under a low rate limit, a partition that is behind waits long for its next response.
+    # Only a lag of zero needs a recent response. Under a low rate limit, a partition that is behind
+    # waits long for its next response, and its lag must still be reported.
     if lag < 0 or (not lag and (age_ms > CONTACT_AGE_MS_MAX or not report.is_verified)):
         return None
     return lag
@@ -135,21 +142,24 @@ def with_differences(
 
 
 def _copy_differences(
-    copies: Sequence[TopicStatus], known: Collection[str], schemas_topic: str
+    copies: Sequence[TopicStatus], reported_problems: Collection[str], schemas_topic: str
 ) -> Iterator[Difference]:
-    failing, behind = defaultdict(list), {kind: Differences(kind) for kind in (RECORDS, SCHEMAS)}
+    failing, lagging_by_kind = (
+        defaultdict(list),
+        {kind: Differences(kind) for kind in (RECORDS, SCHEMAS)},
+    )
     for copy in copies:
         kind = SCHEMAS if copy.name == schemas_topic else RECORDS
-        if copy.reason and copy.reason not in known:
+        if copy.reason and copy.reason not in reported_problems:
             failing[kind, copy.reason, copy.remedy].append(copy.name)
         elif copy.lag_records != 0:
-            behind[kind].add(f"The latest {kind} may be missing in {{}}.", copy.name)
+            lagging_by_kind[kind].add(f"The latest {kind} may be missing in {{}}.", copy.name)
     for (kind, reason, remedy), names in failing.items():
         text = f"{names[0] if len(names) == 1 else named('topic', names)}: {reason}"
         yield Difference(
             kind=kind, severity=PROBLEM, text=text, remedy=remedy, names=tuple(names[:NAMES_MAX])
         )
-    for found in behind.values():
+    for found in lagging_by_kind.values():
         yield from found
 
 
@@ -163,7 +173,8 @@ def concerns_topics(difference: Difference, topics: Collection[str]) -> bool:
 def visible_status(call: AdminCall, status: LinkStatus) -> LinkStatus:
     """Return the part of the status that the caller may see.
 
-    Sentences and clients can name any topic or group, so they need the right to see all.
+    The texts of differences and the list of clients can mention any topic or group. They are
+    returned only to a caller who may describe all topics and groups.
     """
     topics = tuple(topic for topic in status.topics if call.may_see(topic.name))
     groups = [client.name for client in status.clients or () if client.kind == "group"]
@@ -199,7 +210,8 @@ def link_problems(
 ) -> Iterator[Problem]:
     """Yield the problems of a link.
 
-    An unknown lag or a failed round counts only if `is_lasting`, because elections cause both.
+    An election briefly causes an unknown lag or a failed synchronization. These two are therefore
+    reported only if `is_lasting`, which means that the link has been unhealthy for a while.
     """
     name = status.link.name
     step = inspection_step("{} shows more", "mirror", "status", name)
@@ -233,7 +245,10 @@ def link_problems(
 
 
 def _stopped_steps(link: str, topic: TopicStatus) -> list[Step]:
-    """Return the ways out for a stopped copy. Each of them keeps its records."""
+    """Return the steps that an operator can take for a stopped copy.
+
+    None of them deletes its records.
+    """
     choice = (link, "--topic", topic.name)
     failover = command_step("{} opens the copy for writes", "mirror", "failover", *choice)
     if topic.reason == DELETED_REASON:

@@ -1,10 +1,14 @@
-"""Turns a source's batches into those of the copy, without decompressing them. Pure.
+"""Converts the batches fetched from a mirrored cluster (the *source*) for the local log (the
+*copy*).
+
+The module does no I/O, and decompresses nothing. A *piece* is the part of a response that is
+written in one append.
 
 - Each batch gets the local leader epoch.
 - Each producer id is renumbered. Otherwise the log would mistake the first batches of a local
   producer with the same id for retries, and acknowledge them without an append.
-- An empty batch fills each gap. Storage expects gaps only in compacted topics, but a source also
-  has them if it was compacted in the past.
+- An empty batch fills each gap. Storage expects gaps only in compacted topics, but a source topic
+  also has gaps if it was compacted in the past.
 """
 
 from __future__ import annotations
@@ -37,7 +41,7 @@ from storage.segments.indexes import RELATIVE_OFFSET_MAX
 
 APPEND_BYTES_MAX: Final = 1 << 20
 APPEND_BATCHES_MAX: Final = 512
-"""This limit and APPEND_BYTES_MAX bound the work in one turn of the event loop. A batch that
+"""This limit and APPEND_BYTES_MAX bound the work in one iteration of the event loop. A batch that
 `_add_batches_fast` does not handle counts twice.
 """
 BATCH_BYTES_MAX: Final = 100 << 20
@@ -73,8 +77,9 @@ class CopiedBatches:
 def renumber_producer_id(producer_id: int) -> int:
     """Return the id that a source's producer has in the copy. No two ids have the same result.
 
-    Each link of a chain adds MIRRORED_ID_MIN. The ids of restores and of HTTP idempotency keys stay
-    unchanged, since no controller allocates them.
+    If a mirror is itself mirrored, each step adds MIRRORED_ID_MIN. Ids from DERIVED_ID_MIN upwards
+    stay unchanged. Restores and HTTP idempotency keys use those ids, and no controller allocates
+    them.
     """
     if 0 <= producer_id < DERIVED_ID_MIN:
         return (producer_id + MIRRORED_ID_MIN) % DERIVED_ID_MIN
@@ -113,13 +118,15 @@ def convert_batches(
     """Convert the first batches of `data` for a log that ends at `offset`.
 
     `source_end` is the source's high watermark. `open_ids` are the producers with an open
-    transaction in the log. A piece ends before a bad batch. If that is the first one, this raises
-    DecodeError or CannotCopy.
+    transaction in the log. The conversion stops before a batch that is damaged or cannot be copied.
+    If no batch was converted before that batch, the function raises DecodeError or CannotCopy.
     """
     piece = CopiedBatches(offset)
-    left = (APPEND_BATCHES_MAX - _add_batches_fast(piece, data, source_end, leader_epoch)) // 2
+    batches_left = (
+        APPEND_BATCHES_MAX - _add_batches_fast(piece, data, source_end, leader_epoch)
+    ) // 2
     try:
-        for position, header in islice(whole_batches(data, piece.source_bytes), left):
+        for position, header in islice(whole_batches(data, piece.source_bytes), batches_left):
             is_full = piece.batches and position + header.size > APPEND_BYTES_MAX
             if is_full or header.next_offset > source_end:
                 break
@@ -139,10 +146,11 @@ def convert_batches(
 def _add_batches_fast(
     piece: CopiedBatches, data: memoryview, source_end: int, leader_epoch: int
 ) -> int:
-    """Begin a piece with the batches that are intact, leave no gap and need no
-    `_local_producer_id`.
+    """Fill an empty piece with the leading batches that need no special handling.
 
-    Returns their number. A small batch costs half as much here as with `_add_batch`.
+    Such a batch is intact, follows its predecessor without a gap, and does not need
+    `_local_producer_id`. Returns the number of added batches. A small batch costs half as much here
+    as with `_add_batch`.
     """
     out, size, unpack = piece.batches, min(len(data), APPEND_BYTES_MAX), _HEADER_FIELDS.unpack_from
     offset, source_epoch = piece.end_offset, piece.source_leader_epoch
@@ -215,6 +223,7 @@ def _local_producer_id(header: BatchHeader, open_ids: Container[int]) -> int:
             if (earlier_id := renumber_producer_id(producer_id - DERIVED_ID_MIN)) in open_ids:
                 return earlier_id
         elif (own_id := producer_id - MIRRORED_ID_MIN) < MIRRORED_ID_MIN and own_id in open_ids:
-            # The link is reversed, and the other side's failover has aborted the transaction.
+            # The link was reversed, so this transaction began in this cluster. The batch comes from
+            # the other cluster's failover, which has aborted the transaction.
             return own_id
     return renumber_producer_id(producer_id)

@@ -1,7 +1,9 @@
-"""Compares batches of a source with those of its copy. Pure.
+"""Compares batches of a mirrored cluster (the *source*) with those of the local log (the *copy*).
 
-Leader epochs, the renumbering of producers and empty batches make no difference. Only batches whose
-bytes differ are decompressed: each side compacts on its own.
+The comparison ignores what mirroring changes: leader epochs, renumbered producer ids and empty
+batches. Each cluster compacts independently, so two matching batches may contain different subsets
+of their records. Only batches whose bytes differ are decompressed and compared record by record.
+The module does no I/O.
 """
 
 from __future__ import annotations

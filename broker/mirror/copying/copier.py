@@ -1,4 +1,9 @@
-"""Copies the mirrored partitions that this broker leads, for all links."""
+"""Copies the mirrored partitions that this broker leads, for all links.
+
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*copy* is a local topic or partition that receives the records of the source. Each copy has a
+`PartitionCopy`, and each link has a `Router` that fetches for its copies.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +42,8 @@ _COMMAND_MS_MAX: Final = 5_000
 class Copier:
     """Starts and stops copies as the metadata and the leaderships change.
 
-    The copier also stores why a topic stops, and moves the start of each copy to the source's.
+    When a topic cannot be copied any further, the copier stores the reason in the metadata. When
+    the source deletes old records, the copier raises the copy's log start offset to match.
     """
 
     def __init__(
@@ -47,7 +53,7 @@ class Copier:
         self._open_source = open_source
         self._copies: dict[Partition, tuple[PartitionCopy, MirroredTopic]] = {}
         self._due_partitions: set[Partition] = set()
-        """The partitions whose start must move, or whose stop must be stored."""
+        """The partitions whose log start offset must rise, or whose stop reason must be stored."""
         self._routers: dict[str, tuple[Router, asyncio.Task[None]]] = {}
         self._ended_copies_bytes: Counter[str] = Counter()
         self._has_changed = asyncio.Event()
@@ -63,7 +69,10 @@ class Copier:
         ]
 
     async def confirm(self, link: str) -> str:
-        """Ask the link's source to confirm its leaders. Return why they are in doubt, or ""."""
+        """Check with the source's brokers that the link fetches from the current leaders.
+
+        Return why the check failed, or "".
+        """
         return await self._routers[link][0].confirm() if link in self._routers else ""
 
     def copied_bytes(self, link: str) -> int:
@@ -201,22 +210,24 @@ class Copier:
             logger.error("the mirror of topic '%s' stops: %s", name, topic.reason)
 
     async def _advance_start_offsets(self) -> None:
-        floors: dict[tuple[Uuid, int], int] = {}
+        metadata_start_offsets: dict[tuple[Uuid, int], int] = {}
 
         def follow(copy: PartitionCopy) -> None:
             if (offset := copy.due_start_offset()) is None:
                 return
             if needs_start_offset_in_metadata(
                 partition := copy.partition
-            ):  # the local start follows the floor
-                floors[partition.topic_id, partition.index] = offset
+            ):  # the local start offset follows the one in the metadata
+                metadata_start_offsets[partition.topic_id, partition.index] = offset
             if not partition.usable_log.config.is_tiered:
                 advance_start(partition, offset, "the mirror's source has deleted them")
 
         await for_each((copy for copy, _ in self._due_copies()), follow)
-        if floors:
+        if metadata_start_offsets:
             archive = self._context.controller.archive
-            await await_controller(archive.delete_before(floors, _COMMAND_MS_MAX), _COMMAND_MS_MAX)
+            await await_controller(
+                archive.delete_before(metadata_start_offsets, _COMMAND_MS_MAX), _COMMAND_MS_MAX
+            )
 
 
 def _source_identity(topic: MirroredTopic) -> tuple[str, bytes, int]:

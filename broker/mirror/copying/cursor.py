@@ -1,16 +1,21 @@
-"""Decides where one partition fetches next, and what a response means for its copy. Pure.
+"""Chooses the next fetch offset of a mirrored partition, and interprets each response.
+
+The *source* is the partition in the other cluster, and the *copy* is the local log. The module does
+no I/O.
 
 The copy's log end is the only stored position. After an election or a lost connection, the source
-may have another history. The cursor then compares before it copies again:
+may have been truncated and may contain different records. The cursor then compares both logs before
+it copies again:
 
 1. It fetches the copy's last offset, and compares the two batches.
 2. If compaction has left no common record there, it compares ever larger ranges before it.
-3. Its first fetch at the log end names the source's leader epoch of the last copied batch, if this
-   process knows it. The source then reports a truncation even if no record shows it (KIP-595).
+3. Its first fetch at the log end includes the source's leader epoch of the last copied batch, if
+   this process knows it. The source then reports a truncation even if the compared records are
+   equal (KIP-595).
 
-An Ottla source reports in a Fetch response only the start below which it has deleted on purpose. If
-it has lost its first segments, it refuses some offsets above that start. The cursor skips those,
-and the copy keeps what it has of them.
+An Ottla source reports as its log start offset only what it has deleted on purpose. If it has lost
+its first segments, it returns OFFSET_OUT_OF_RANGE for some offsets above that start. The cursor
+skips these lost offsets, and the copy keeps any records that it already has there.
 """
 
 from __future__ import annotations
@@ -23,12 +28,21 @@ from broker.mirror.copying.batches import CannotCopy
 from broker.mirror.copying.comparison import Comparison
 
 TRUNCATED_AFTER_MS: Final = 3_000
-"""How long the source may refuse the copy's end offset. A replaced leader refuses it briefly."""
+"""How long the source may report the copy's end offset as out of range before it counts as
+truncated. A leader that was just replaced does so briefly.
+"""
 GAP_AFTER_MS: Final = 10_000
-"""Empty responses prove a gap only after this time. Ottla sends them for 5 s during a repair."""
+"""How long responses must stay empty before the cursor assumes a gap in the source's offsets.
+
+An Ottla source also sends empty responses for 5 s during a repair.
+"""
 EMPTY_SOURCE_AGE_MS_MAX: Final = 10_000
-"""An empty source that is a new copy itself skips to its first offset. If a source was last seen
-empty longer ago than this, a higher start means that it has deleted records."""
+"""How soon an empty source may jump to a higher start offset without stopping the copy.
+
+A source that is itself a new mirror is empty at first, and then skips to its first offset. If the
+source was last seen empty longer ago than this, a higher start means instead that it has deleted
+records that were never copied.
+"""
 RECOPY_REMEDY: Final = "copy it anew with 'ottla mirror resume NAME --topic TOPIC --copy-anew'"
 _REMEDY: Final = f"The copy is unchanged. Fail over to it, or {RECOPY_REMEDY}"
 
@@ -54,7 +68,9 @@ class Append:
 
 @dataclass(frozen=True, slots=True)
 class FillGap:
-    """Append empty batches, because the source has none between the copy's end and its own."""
+    """Append empty batches, because the source has no batch between the copy's end and the source's
+    end.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +115,7 @@ class Cursor:
         self.on_interrupted()
 
     def on_interrupted(self) -> None:
-        """Compare again before copying, because the next response may have another history."""
+        """Compare again before copying, because the source's log may have changed."""
         self.is_verified = False
         self._phase = _Phase.COMPARING
         self._compared_range: OffsetRange | None = (
@@ -127,7 +143,7 @@ class Cursor:
         self._last_batch = end_offset, source_leader_epoch
 
     def on_unchanged(self, now_ms: int) -> None:
-        """Note that at `now_ms` the source was unchanged since its last response."""
+        """Record that at `now_ms` the source was unchanged since its last response."""
         if self.source is not None and not self.source.end:
             self._source_empty_ms = now_ms
 

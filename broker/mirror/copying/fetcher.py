@@ -1,8 +1,13 @@
-"""Fetches from one broker of a source, with one request at a time for all its partitions.
+"""Fetches mirrored partitions from one broker of the source cluster, one request at a time.
 
-A request names all partitions. When all copies are complete and no records arrive, it also opens a
-fetch session (KIP-227). The following requests name no partition, and only wait for a change. After
-a change, a full request closes the session. Records are thus copied only from full responses.
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*copy* is a local partition that receives the source's records. It is *complete* if it has all
+records that the source last reported.
+
+A *full request* lists all partitions. When all copies are complete and no records arrive, the full
+request also opens a fetch session (KIP-227). The following requests list no partition, and only
+wait for a change. After a change, a full request closes the session. Records are thus copied only
+from the responses to full requests.
 """
 
 from __future__ import annotations
@@ -42,14 +47,20 @@ if TYPE_CHECKING:
 
 RESPONSE_BYTES_MAX: Final = 8 << 20
 LINK_BYTES_MAX: Final = 24 << 20
-"""Bounds the responses of all fetchers of a link on one broker, and also its recent appends that
-are not committed."""
+"""The byte limit that the fetchers of one link share on one broker.
+
+It applies to their responses, and separately to their recent appends that are not committed yet.
+"""
 RECENT_APPEND_MS: Final = 2_000
-"""How long an append counts as recent. An older uncommitted one delays only its own partition."""
+"""How long an uncommitted append counts against LINK_BYTES_MAX. After that, it delays only its own
+partition.
+"""
 WAIT_MS_MAX: Final = 500
 TIERED_WAIT_MS: Final = 8_000
-"""Kafka 3.6 and 3.7 cancel a read from tiered storage when the request's wait ends (KAFKA-15776).
-A request that must not wait for new records therefore has this wait, and a `min_bytes` of 0."""
+"""Kafka 3.6 and 3.7 cancel a read from tiered storage when the request's wait ends (KAFKA-15776). A
+short wait could thus prevent such reads. A request that must return at once therefore uses this
+long wait, with a `min_bytes` of 0.
+"""
 STEADY_INTERVAL_MS: Final = 50
 """The time between the starts of requests while the copies keep up. Fewer and larger appends cost
 less.
@@ -135,7 +146,9 @@ class Fetcher:
         self.routes: dict[PartitionCopy, Route] = {}
         """The partitions, in the order of the next request.
 
-        Only the first batch of a response may exceed the size limits (KIP-74).
+        Only the first batch of a response may exceed the size limits (KIP-74). A partition that has
+        received a batch moves to the end, so that a partition with a large batch eventually comes
+        first.
         """
         self._source = source
         self._broker_id = broker_id
@@ -244,8 +257,8 @@ class Fetcher:
                 fetches.append(_PartitionFetch(copy, topic, copy.request(route.leader_epoch)))
 
         if now_ms < self._all_due_ms and len(self.routes) > BACKLOG_PARTITIONS_MAX:
-            behind = (copy for copy in self.routes if copy.has_backlog)
-            await for_each(islice(behind, BACKLOG_PARTITIONS_MAX), add)
+            backlogged = (copy for copy in self.routes if copy.has_backlog)
+            await for_each(islice(backlogged, BACKLOG_PARTITIONS_MAX), add)
         if not fetches:
             self._all_due_ms = now_ms
             await for_each(self.routes, add)
@@ -294,12 +307,14 @@ class Fetcher:
             self._on_failure()
 
     def _check_out_connection(self, cluster: Cluster) -> Connection:
-        """Return the connection and forget it. The caller stores it again after a successful
-        exchange.
+        """Take the connection out of `_connection`, and return it.
+
+        The caller stores it again after a successful exchange.
         """
         before, self._connection = self._connection, None
         connection = cluster.connection(self._broker_id)
-        # Every partition must learn that the connection was replaced.
+        # The source may have restarted. The error makes every partition compare its log with the
+        # source again.
         if before is not None and before is not connection:
             raise ConnectionLostError(f"the connection to {connection.address} was lost")
         return connection

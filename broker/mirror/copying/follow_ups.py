@@ -1,6 +1,8 @@
 """Adds missing log start offsets and diverging epochs to a source's Fetch response.
 
-The functions run in the source's thread. `fetch_topics` are the topics of the fetch.
+The *source* is the cluster that is mirrored. Each function sends it one more request, and writes
+the results into `found`, the partitions of the Fetch response. `fetch_topics` are the topics of the
+Fetch request. The functions block, and run in the thread of the `Source` client.
 """
 
 from __future__ import annotations
@@ -63,8 +65,8 @@ def add_diverging_epochs(
 ) -> None:
     """Add the diverging epochs, which Fetch does not report before Kafka 2.7.
 
-    This uses OffsetForLeaderEpoch. Before Kafka 2.3, that request needs the right ClusterAction.
-    Without the right, only records are compared.
+    This uses OffsetForLeaderEpoch. Before Kafka 2.3, that request needs the ClusterAction
+    permission. Without it, the mirror detects a truncation only by comparing records.
     """
     key = ApiKey.OFFSET_FOR_LEADER_EPOCH
     topics: dict[str, OffsetForLeaderTopic] = {}

@@ -1,8 +1,11 @@
-"""Measures a copy's lag in time, and detects that it may have missed tombstones. Pure.
+"""Measures in time how far a mirrored partition (the *copy*) lags behind its source.
 
-A source removes a tombstone or a transaction marker `delete.retention.ms` after the records that it
-concerns. A copy that has those records must reach it within that time. Otherwise the copy keeps
-deleted keys, or commits aborted records with the producer's next transaction.
+The lag also reveals that the copy may have missed deletions. Compaction at the source removes a
+tombstone or a transaction marker `delete.retention.ms` after the records that it applies to. A copy
+that already has those records must fetch the tombstone or marker within that time. Otherwise the
+copy keeps deleted keys, or commits aborted records with the producer's next transaction.
+
+The *first pass* lasts until a new copy has caught up for the first time. The module does no I/O.
 """
 
 from __future__ import annotations
@@ -10,7 +13,10 @@ from __future__ import annotations
 from typing import Final
 
 FIRST_PASS_MS: Final = 60_000
-"""A new copy may always take this long. Otherwise `delete.retention.ms=0` would allow no copy."""
+"""The time that a first pass may take even if `delete.retention.ms` is shorter.
+
+Otherwise a topic with `delete.retention.ms=0` could never be copied.
+"""
 _SAMPLES_MAX: Final = 32
 
 

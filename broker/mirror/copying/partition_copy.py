@@ -1,4 +1,11 @@
-"""Applies the responses of a source to one partition that this broker leads."""
+"""Builds the fetch requests for one mirrored partition that this broker leads, and applies the
+responses.
+
+The *source* is the cluster that is mirrored, and the *copy* is the local log. A copy is *verified*
+once it is known to match the source's log since the last election or lost connection. An
+*interruption* makes it unverified, and it then compares and retries. A *stop* lasts until an
+operator intervenes.
+"""
 
 from __future__ import annotations
 
@@ -47,8 +54,11 @@ leader's memory.
 """
 COMPARISON_READ_BYTES: Final = 256 << 10
 LAST_BATCH_BYTES_MIN: Final = 4 << 10
-"""The first guess at the size of a copy's last batch. With small parts, one response has the last
-batches of all partitions. The guess grows until the batch fits."""
+"""The first guess at the size of a copy's last batch, which is fetched for a comparison.
+
+A small size lets one response contain the last batches of all partitions. The guess grows until the
+batch fits.
+"""
 RETRY_MS: Final = 500
 UNEXPECTED_RETRY_MS: Final = 5_000
 POLL_MS_MAX: Final = 2_000
@@ -70,6 +80,7 @@ class CopyReport:
     """The source's high watermark, or None before its first response to this leader."""
     start_offset: int
     position: int
+    """The log end offset of the copy."""
     high_watermark: int
     stable_offset: int
     lag_ms: int | None
@@ -78,7 +89,7 @@ class CopyReport:
     """When the copy last had all that the source had. A new leader estimates it."""
     contact_age_ms: int | None
     is_verified: bool
-    """Whether the source has continued this log since the last election or lost connection."""
+    """Whether the log was found to match the source since the last election or lost connection."""
     open_transactions: int
     copied_bytes: int
     problem: str
@@ -98,7 +109,7 @@ class FetchedPartition:
     """Whether the source refused the fetch offset. If so, only the source's start is known."""
     diverging_offset: int | None = None
     is_crowded_out: bool = False
-    """Whether other partitions have left less of the response than this one requested."""
+    """Whether earlier partitions left less space in the response than this partition requested."""
 
 
 @dataclass(slots=True)
@@ -113,9 +124,10 @@ class IdlePeriod:
 class PartitionCopy:
     """Copies one partition, as its `Cursor` decides. A failure affects only this partition.
 
-    `may_copy` reads the metadata, in the same turn of the event loop as each append. The log has
-    only records that were copied after `since_timestamp_ms`, which is 0 if that is unknown.
-    `on_due` is called when the copy stops, and when it finds that its start must move.
+    `may_copy` returns whether the metadata still allows copying. It is called before each append,
+    with no await in between. The log has only records that were copied after `since_timestamp_ms`,
+    which is 0 if that is unknown. `on_due` is called when the copy stops, and when its log start
+    offset must rise to follow the source.
     """
 
     def __init__(
@@ -158,7 +170,10 @@ class PartitionCopy:
 
     @property
     def may_read_tiered(self) -> bool:
-        """Whether the next records may be in Kafka's tiered storage, which cannot compact."""
+        """Whether the next records may be in the source's tiered storage.
+
+        Kafka does not tier compacted topics.
+        """
         log = self.partition.log
         return self.has_backlog and log is not None and not log.config.compacts
 
@@ -193,7 +208,9 @@ class PartitionCopy:
         return OffsetRange(self.partition.consumer_view.start_offset, self.partition.log_end_offset)
 
     def interrupt(self, problem: str = "") -> None:
-        """Drop the response that is under way, and compare with the source before the next copy."""
+        """Ignore the response to the request in flight, and compare with the source before copying
+        again.
+        """
         self._apply_idle_period(is_over=True)
         self._request, self.problem = None, problem
         self.cursor.on_interrupted()
@@ -215,8 +232,8 @@ class PartitionCopy:
     def is_busy(self) -> bool:
         """Whether earlier appends must be written or replicated first."""
         log = self.partition.log
-        is_behind = log is not None and log.directory.writer.is_behind
-        return is_behind or self.uncommitted_bytes() >= UNCOMMITTED_BYTES_MAX
+        is_writer_behind = log is not None and log.directory.writer.is_behind
+        return is_writer_behind or self.uncommitted_bytes() >= UNCOMMITTED_BYTES_MAX
 
     def is_due(self, now_ms: int) -> bool:
         """Return whether the partition can use a response.
@@ -349,7 +366,9 @@ class PartitionCopy:
     def _clear_problem(self, *, has_advanced: bool) -> None:
         """Clear the problem after a successful response.
 
-        A problem that recurs stays until the copy advances, even if comparisons succeed.
+        A response that only compares clears the problem once. If the problem recurs, only an append
+        clears it. Otherwise a copy that alternates between comparing and failing would look
+        healthy.
         """
         if has_advanced or (self.problem and not self._has_cleared_problem):
             self.problem, self._has_cleared_problem = "", not has_advanced

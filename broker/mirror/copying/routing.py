@@ -1,4 +1,9 @@
-"""Assigns the partitions of one link to the fetchers of their leaders at the source."""
+"""Assigns the partitions of one link to the fetchers of their leaders at the source.
+
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*copy* is a local partition that receives the source's records. Its *route* is the source's leader,
+leader epoch and topic id for that partition.
+"""
 
 from __future__ import annotations
 
@@ -72,10 +77,11 @@ class Router:
                             await self._is_stale.wait()
 
     async def confirm(self) -> str:
-        """Ask all brokers of the source for the leaders. Returns why they are in doubt, or "".
+        """Ask all brokers of the source for the current leaders, and update the routes.
 
-        A copy whose leader was replaced has an unknown lag afterwards. On a slow line, the result
-        is that of the last confirmation that has ended.
+        Returns why the leaders could not be confirmed, or "". If a copy's leader was replaced, the
+        copy's lag is unknown afterwards. If the source takes longer than CONFIRMATION_MS_MAX, the
+        check continues in the background, and the result of the previous check is returned.
         """
         if self._confirmation is None or self._confirmation.done():
             self._confirmation = asyncio.create_task(self._confirm())

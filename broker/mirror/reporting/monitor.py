@@ -1,4 +1,12 @@
-"""Collects the status of each link on the broker that runs it: for calls, metrics and problems."""
+"""Collects the status of each mirror link, for `ottla mirror status`, the metrics and `ottla
+doctor`.
+
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*copy* is a local topic or partition that receives the records of the source. The *runner* is the
+one broker that runs the periodic tasks of all links. The runner asks all brokers for the lag of the
+partitions that they lead. A *problem* is a fault that a node reports to `ottla doctor`. A link's
+*clients* are the applications that still use the source.
+"""
 
 from __future__ import annotations
 
@@ -103,9 +111,11 @@ class Monitor:
             self._problems.pop(name, None)
 
     def _denied_writes(self, found: LinkStatus) -> Iterator[Problem]:
-        """Yield a problem if only this cluster denies writes on the copies to all users.
+        """Yield a problem if an ACL that only this cluster has denies all users writing to the
+        copies.
 
-        If the link compares no rights, any such denial counts.
+        If the link does not synchronize ACLs, the source's ACLs are unknown, so every such ACL is
+        reported.
         """
         denied_locally = {
             name
@@ -177,7 +187,8 @@ class Monitor:
     ) -> LinkStatus:
         """Collect the link's status from all live brokers.
 
-        With `confirms`, a lag counts only if most brokers of the source confirm the leader.
+        With `confirms`, each broker first checks that it fetches from the source's current leaders.
+        If too few of the source's brokers respond to that check, the lag is reported as unknown.
         """
         context = self._context
 
@@ -227,7 +238,7 @@ class Monitor:
     async def _confirm(self, name: str) -> str:
         parts = await self._leader_statuses(name)
         if all(part.lag_records is None or part.is_first_copy for part in parts):
-            return ""  # nobody could mistake these copies for complete
+            return ""  # their status does not claim that they have caught up
         return await self._copier.confirm(name)
 
     async def _leader_statuses(self, name: str) -> list[TopicStatus]:

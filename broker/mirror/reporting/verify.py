@@ -1,6 +1,9 @@
-"""Compares a link's topics with the source. The client holds the position, and each call is short.
+"""Serves `ottla mirror verify`, which compares the mirrored topics with the source cluster.
 
-Both sides are read again, so the result does not depend on what the link believes it has copied.
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*copy* is a local topic or partition that receives the records of the source. The client sends many
+short calls, and keeps track of how far the comparison has come. Both clusters are read again, so
+the result does not depend on the link's own record of what it has copied.
 """
 
 from __future__ import annotations
@@ -271,7 +274,8 @@ class Verifier:
     async def _read_both_clusters_offsets(
         self, link: MirrorLink, source: Source, keys: list[TopicPartition]
     ) -> tuple[Offsets, Offsets, set[str]]:
-        """Return the source's offsets, this cluster's offsets, and the forbidden groups.
+        """Return the source's offsets, this cluster's offsets, and the groups that the link's user
+        may not read.
 
         The source's offsets are capped at the ends of its logs.
         """

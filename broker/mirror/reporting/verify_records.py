@@ -1,6 +1,9 @@
-"""Compares the committed records of a leader's logs with the source's, for a few seconds.
+"""Compares the committed records of mirrored partitions with the source cluster, for `ottla mirror
+verify`.
 
-Meanwhile, both logs may grow, be compacted, and lose their oldest records.
+The code runs on the partitions' leader. One call compares for a few seconds, and returns the
+offsets at which the next call continues. Meanwhile, both logs may grow, be compacted, and lose
+their oldest records.
 """
 
 from __future__ import annotations
@@ -38,7 +41,11 @@ THROTTLE_SECONDS_MAX: Final = 10.0
 
 
 class PartitionComparison:
-    """The comparison of one partition. A promoted topic has its own start and end."""
+    """The comparison of one partition.
+
+    A promoted topic accepts local writes, so its start and end offsets may differ from the
+    source's.
+    """
 
     def __init__(self, partition: Partition, part: RecordRange, *, is_promoted: bool) -> None:
         if not partition.is_leader:
@@ -47,7 +54,8 @@ class PartitionComparison:
         self.result = RecordComparison(next_offset=part.start_offset)
         self._partition = partition
         self._is_promoted = is_promoted
-        # The copy's bounds follow the source's, so they are read first.
+        # Read the local start and end before the source's. The local offsets follow the source's,
+        # so in the opposite order they could appear to be ahead.
         self._local_offsets = range(partition.consumer_view.start_offset, partition.high_watermark)
         self._end = min(part.end_offset, self._local_offsets.stop)
 
@@ -137,8 +145,9 @@ def _compare_reads(
 ) -> RecordComparison:
     """Compare one read of each side.
 
-    An empty read counts as a gap, since compaction can leave no batch before a log's end. It proves
-    no difference at the source, since a slow source sends no batch either.
+    An empty read counts as a gap, since compaction can leave no batch before a log's end. However,
+    a slow source also sends no batch. If the source's read is empty and the local one has records,
+    the function therefore reports no progress instead of a difference.
     """
     source, copy = (data or fill_gap(offset, end, 0) for data in (source_data, local_data))
     try:

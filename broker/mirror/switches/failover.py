@@ -1,7 +1,14 @@
-"""Fails over: opens copies for writes without waiting for the source (switch_state.py).
+"""Fails over: makes mirrored topics writable without waiting for the source cluster.
 
-The ends and the open transactions are stored before any marker is written, so the report is the
-same after a crash at any step. A topic whose partitions are not available delays no other for long.
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*copy* is a local topic or partition that receives the records of the source. switch_state.py
+describes the stored states. A *tail* describes the end of a partition's log, with its open
+transactions. A *fault* is the reason why a partition is not ready. A topic's *note* is the record
+of its promotion in the metadata.
+
+A failover aborts the open transactions. It stores their list and the end offsets before it writes
+any abort marker, so the report is the same after a crash at any step. A topic whose partitions are
+unavailable delays the other topics only briefly.
 """
 
 from __future__ import annotations
@@ -47,8 +54,10 @@ if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
 SOURCE_WAIT_MS_MAX: Final = 3_000
-"""The wait for the source. It allows a distant login, but a lost source must not delay a failover
-for long.
+"""How long to wait for the source.
+
+The time suffices to log in to a distant cluster, and is short because a lost source must not delay
+a failover.
 """
 LEADER_WAIT_MS_MAX: Final = 10_000
 MARKER_SPREAD_MS: Final = 60_000
@@ -183,7 +192,8 @@ class Failover:
 def with_tails(note: PromotedTopic, tails: Sequence[LogTail], doubtful_ms: int) -> PromotedTopic:
     """Return the note with the ends and the transactions of the topic's partitions.
 
-    A transaction that ended after `doubtful_ms` may have parts that never arrived.
+    A transaction that ended after `doubtful_ms` is listed as doubtful: its records or markers in
+    other partitions may never have been copied.
     """
     ended = sorted((transaction for tail in tails for transaction in tail.ended), reverse=True)
     doubtful = {producer_id: None for seen_ms, producer_id in ended if seen_ms >= doubtful_ms}
@@ -208,8 +218,8 @@ def _is_outdated(
 ) -> bool:
     """Return whether the copy has stopped, or has been behind for half of its retention.
 
-    Retention resumes when the topic opens. It could delete most records of what may be the only
-    copy, before a consumer can read them.
+    Deletion by age resumes when the topic becomes writable. In an outdated copy, it could delete
+    most records before a consumer reads them, and the source's records may be lost too.
     """
     times = [tail.complete_timestamp_ms for tail in tails if tail.start_offset < tail.end_offset]
     if not times or not config.deletes or config.retention_ms is None:

@@ -1,7 +1,14 @@
-"""Watches the source of promoted topics for records that this cluster lacks.
+"""Detects that clients still write to the source cluster after its mirror was promoted.
 
-The source is compared with the stored ends, so a new runner gets the same result. A source that
-does not respond is no problem after a switch, and the last finding stays.
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*promotion* or *failover* makes the mirrored topics writable, and stores their end offsets. Records
+that the source has beyond those offsets are *late*: this cluster lacks them. After a *reversal*,
+the former source *follows* (mirrors) this cluster, and the link's *generation* rises by one. A
+*switch* changes which cluster accepts writes: it is a promotion, a failover or a reversal.
+
+The *runner* is the one broker that runs the periodic tasks of all links. The check uses only the
+stored end offsets, so a new runner gets the same result. A source that does not respond is normal
+after a switch, and the late records found earlier stay reported.
 """
 
 from __future__ import annotations
@@ -46,14 +53,18 @@ class SourceFinding:
     late_records: Mapping[str, int] = field(default_factory=dict)
     """How many offsets the source has beyond the promotion, by topic."""
     is_split_brain: bool = False
-    """Whether the source of a link that has failed over responds, and does not follow."""
+    """Whether the source responds after a failover and does not mirror this cluster, so that both
+    clusters accept writes.
+    """
     is_reversed: bool = False
     is_overtaken: bool = False
     """Whether the source has followed this cluster since the switch, and was promoted again."""
     is_circular: bool = False
     """Whether the source of a reversed link has forgotten its promotion, and follows again."""
     uncopied: frozenset[str] = frozenset()
-    """The topics with records that a promoted link selects, and that have no copy."""
+    """The topics that match a promoted link's patterns and have records at the source, but were
+    never mirrored.
+    """
 
 
 class LateWriteWatcher:
@@ -223,8 +234,9 @@ def _inspect_source(
     listed, logs = read_offset_ranges(cluster, [topic.name for topic in topics])
     if not listed.found:
         return SourceFinding()
-    # Check this after reading the logs, because the logs of a source that follows grow too. Kafka
-    # receives no call that only Ottla serves.
+    # Check for a reversal after reading the logs. If the source has begun to mirror this cluster,
+    # its logs grow too, and those records are not late. `of_topic` is safe to use on Kafka: it
+    # sends no request that only Ottla serves.
     copy = mirror.of_topic(cluster, min(listed.found))
     if link.is_promoted and copy is not None and copy.link == link.name:
         with contextlib.suppress(ProtocolError):  # without the right to ask, the warning stays

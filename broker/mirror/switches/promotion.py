@@ -1,10 +1,15 @@
-"""The planned switch: opens copies for writes only if they equal an idle source.
+"""Promotes mirrored topics: makes them writable, but only if they equal an idle source cluster.
+
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*copy* is a local topic or partition that receives the records of the source. A *sample* is a
+reading of the source's end offsets and group offsets. An *obstacle* is a sentence that explains why
+the promotion is refused. A *fault* is the reason why one partition is not ready.
 
 1. Sample the source twice, SAMPLE_INTERVAL_MS apart.
 2. Wait until each copy has committed exactly the source's records.
-3. Copy the settings, the rights and the offsets of groups a last time.
+3. Copy the settings, the ACLs and the offsets of groups a last time.
 4. Stop the copying, and check both sides again: a part of a transaction may have just arrived.
-5. Open all topics in one command.
+5. Make all topics writable in one controller command.
 
 No step writes to a log, so a promotion that ends before step 5 can return to mirroring.
 """
@@ -73,7 +78,7 @@ _RETRY_MS: Final = 200
 class Promotion:
     """One attempt at a promotion.
 
-    If `run` raises Refused or ProtocolError, `undo_promotion` must follow.
+    If `run` raises SwitchRefused or ProtocolError, `undo_promotion` must follow.
     """
 
     def __init__(
@@ -125,7 +130,8 @@ class Promotion:
                 await self._check_copies(
                     partial(_lag_fault, self._link.name, first), while_copying=not is_trial
                 )
-                # A dry run syncs too, since the link's next rounds would copy the same.
+                # A dry run synchronizes too. That is harmless, because the link's periodic
+                # synchronization would make the same changes.
                 kept = await self._sync({*self._copies}, first.groups.offsets)
                 notes += self._check_local_offsets(sorted(kept))
         differences = tuple(self._runner.differences(is_final=True))
@@ -215,10 +221,11 @@ class Promotion:
         return [f"The source still has members of {named('group', names)}."] if names else []
 
     def _check_local_offsets(self, groups: list[str]) -> list[str]:
-        """Refuse the promotion if groups have consumed here, unless the request keeps their
-        offsets.
+        """Refuse the promotion if groups have consumed in this cluster, unless the request keeps
+        their offsets.
 
-        After a trial read here, the group's real consumers would skip records. Returns notes.
+        If someone has test-read here with a group's id, the group's real consumers would skip those
+        records. Returns notes for the report.
         """
         if not self._request.keeps_offsets:
             refuse_if_any(
@@ -315,7 +322,8 @@ def _lag_fault(link_name: str, first: SourceSample, tail: LogTail) -> str:
             tail.problem
             or f"the copy is behind; run 'ottla mirror status {link_name} --wait' first"
         )
-    # If the source has grown, its next sample names the producer.
+    # A copy that is longer than the first sample means that the source has grown. The next sample
+    # detects that, and reports the producer.
     return _mismatch_fault(first, tail) if tail.end_offset == end_offset else ""
 
 

@@ -1,13 +1,21 @@
-"""Lets this cluster, a former source, follow the cluster that was promoted.
+"""Reverses a link: this cluster, the former source, starts to mirror the cluster that was promoted.
 
-1. Read the other cluster's promotion, and compare this cluster's logs with its ends.
-2. Store the link, and adopt the topics as stopped, in one command. They refuse writes from here on.
-3. Compare again. A topic without extra records starts to mirror. Any other is renamed and created
-   anew, in one command.
+A *link* is the connection through which one cluster mirrors (*follows*) another. Its *generation*
+counts the reversals. To *adopt* a topic is to turn an existing local topic into a mirrored one. A
+topic has *diverged* if its log cannot be continued with the other cluster's records. It is then
+*set aside*: renamed and kept.
+
+1. Read the other cluster's promotion, and compare this cluster's logs with the end offsets stored
+   there.
+2. Store the link, and adopt the topics as stopped, in one command. The topics reject writes from
+   here on.
+3. Compare again. A topic without extra records starts to mirror. A diverged topic is set aside and
+   created anew, in one command.
 4. Wait until the copier has compared the last batches. If it stops a topic, repeat step 3.
 
-The other cluster is only read. The new link's generation is one above that of the promoted link.
-A cluster follows only a higher generation than its own, so the two never follow each other.
+The other cluster is only read. The new link's generation is one above that of the promoted link. A
+cluster reverses only if the other cluster's link has a higher generation than its own link, so the
+two clusters never mirror each other.
 """
 
 from __future__ import annotations
@@ -76,7 +84,7 @@ _INHERITED_FIELDS: Final = (
 
 
 def requested_link(state: ClusterState, request: ReverseRequest) -> MirrorLink:
-    """Return a link that reaches the promoted cluster. Raises Refused or INVALID_REQUEST."""
+    """Return a link that reaches the promoted cluster. Raises SwitchRefused or INVALID_REQUEST."""
     wanted = LinkRequest(name=request.name, bootstrap=request.bootstrap, security=request.security)
     if (stored := state.mirror_links.get(request.name)) is not None:
         return changed_link(stored, wanted)
@@ -86,7 +94,7 @@ def requested_link(state: ClusterState, request: ReverseRequest) -> MirrorLink:
 
 
 def reversed_link(link: MirrorLink, other: LinkPromotion, cluster_id: str) -> MirrorLink:
-    """Return the link to store in the cluster `cluster_id`. Raises Refused."""
+    """Return the link to store in the cluster `cluster_id`. Raises SwitchRefused."""
     if other.link.source_cluster_id != cluster_id:
         raise SwitchRefused(
             f"the other cluster's mirror '{link.name}' followed cluster "
@@ -130,7 +138,7 @@ def divergence_reason(copy: PromotedTopic | None, topic_id: str, end_offsets: Se
 class Reversal:
     """One attempt at a reversal, which continues any interrupted attempt.
 
-    `run` raises Refused or ProtocolError.
+    `run` raises SwitchRefused or ProtocolError.
     """
 
     def __init__(
@@ -212,7 +220,8 @@ class Reversal:
         self._link = link = changed_link(link, LinkRequest(excluded_topics=excluded))
         if not link.revision:
             check_link(context.state, link)
-        # The other link may have copied a topic before it excluded it. Such a topic is followed.
+        # The other cluster's link may have copied a topic and excluded it only later. Such a topic
+        # is still mirrored back.
         added = {*excluded}.difference(other.link.excluded_topics).union(self._excluded)
         self._copies = {
             promoted.name: promoted
@@ -233,7 +242,9 @@ class Reversal:
         self._source_start_offsets = await self._source.offsets(partitions, OffsetSpec.EARLIEST)
 
     def _rights_obstacles(self) -> list[str]:
-        """Return an obstacle for each local ACL that was never copied and would open new topics."""
+        """Return an obstacle for each local ACL that was never copied and would grant access to new
+        topics.
+        """
         return [
             f"this right was never copied, and would open more here than in the other cluster: "
             f"{right}; leave those topics out with --exclude-topic, or remove the right here"
@@ -294,15 +305,15 @@ class Reversal:
             start_offset = min(self._source_start_offsets.get(key, 0), tail.end_offset)
             self._trimmed_counts[tail.topic] += max(start_offset - tail.start_offset, 0)
             ends[tail.topic].append(tail.end_offset)
-        later = {
+        higher_local_starts = {
             key: tail.start_offset
             for key, tail in tails.items()
             if tail.start_offset > self._source_start_offsets.get(key, tail.start_offset)
         }
         timestamp_ms = self._context.clock.timestamp_ms()
         incomplete = (
-            await self._source.call(_topics_with_records_below, later, timestamp_ms)
-            if later
+            await self._source.call(_topics_with_records_below, higher_local_starts, timestamp_ms)
+            if higher_local_starts
             else set()
         )
         diverged, taken = {}, {*self._context.state.topic_ids, *self._source_topics}
@@ -316,7 +327,9 @@ class Reversal:
             # The copier would find this too, but only after it has trimmed the other partitions.
             if any(0 < end < start for end, start in zip(ends[name], starts, strict=False)):
                 reason = reason or "the other cluster has deleted records that this one lacks"
-            if name in incomplete:  # after a switch back, the other cluster would delete them too
+            # The other cluster has old records that this one lacks. After a second reversal, it
+            # would follow this cluster's start offsets and delete them too.
+            if name in incomplete:
                 reason = reason or "this cluster has deleted records that the other one keeps"
             if reason:
                 names = (f"{ASIDE_PREFIX}{n}.{name}"[:_NAME_LENGTH_MAX] for n in itertools.count(1))

@@ -1,4 +1,10 @@
-"""Finds what a reversal changes in this cluster besides records, before it stores anything."""
+"""Previews how a reversal changes this cluster's topics, ACLs and settings, before it stores
+anything.
+
+In a *reversal*, this cluster starts to mirror the cluster that was promoted in its place. The
+promoted cluster is then the *source*, and the *link* is the connection to it. A *diverged* topic
+cannot be continued with the source's records, so the reversal renames it.
+"""
 
 from __future__ import annotations
 
@@ -46,6 +52,7 @@ async def preview_changes(
 def rights_opening_diverged_topics(
     context: MirrorContext, topics: Iterable[DivergedTopic]
 ) -> Differences:
+    """Report the ACLs that would grant access to a diverged topic only because it is renamed."""
     found, acls = Differences(RIGHTS), [*context.state.acls]
     for topic in paced(topics):
         found.add(

@@ -1,10 +1,12 @@
-"""Samples a source, and decides from two samples whether it is idle.
+"""Checks that clients have stopped using a mirrored cluster (the *source*) before a promotion.
 
-A producer that pauses for longer than the time between the samples goes unnoticed. Only the
-source's rights can exclude that, and late_writes.py reports it afterwards.
+A *sample* is a reading of the source's end offsets and group offsets. The source is idle if two
+samples are equal and no transaction is open. A producer that pauses for longer than the time
+between the samples goes unnoticed. Only an ACL that denies writes at the source can prevent that.
+late_writes.py reports such writes afterwards.
 
-A broker that is cut off from the source's other nodes looks idle too. Most brokers must therefore
-confirm the leaders of each sample.
+A broker that is isolated from the source's other nodes looks idle too. For each sample, most of the
+source's brokers must therefore confirm who the leaders are.
 """
 
 from __future__ import annotations

@@ -1,5 +1,10 @@
 """Stores the progress of a promotion or failover, so that any broker can continue it.
 
+Both make mirrored topics writable. A *promotion* first waits until they equal the source cluster,
+and a *failover* does not. The *runner* is the one broker that runs the periodic tasks of all links.
+A *note* is a named text in the metadata of a mirrored topic. The table shows what a new runner does
+with a topic in each stored state.
+
 state        note of the topic     meaning                        a new runner
 promoting    none                  a promotion's last check       lets it mirror again
 promoting    without end offsets   a failover has stopped it      stores the ends
@@ -39,7 +44,7 @@ class SwitchRefused(Exception):
 
 
 def refuse_if_any(obstacles: Iterable[str]) -> None:
-    """Raise Refused if there are any obstacles."""
+    """Raise SwitchRefused if there are any obstacles."""
     if found := [*obstacles]:
         raise SwitchRefused(*found)
 
@@ -94,8 +99,9 @@ def promoted_topics(topics: Mapping[str, MirroredTopic]) -> tuple[PromotedTopic,
 
 
 def promoted_link(link: MirrorLink, differences: Sequence[Difference] = ()) -> MirrorLink:
-    """Return the link as promoted, with the differences that fit, so that a report can be
-    repeated.
+    """Return the link marked as promoted, with as many `differences` as fit into its note.
+
+    A repeated failover command can then report the same differences.
     """
     notes = {
         **link.notes,
@@ -120,8 +126,8 @@ async def store_switch_state(
     """Compare and set the topics and the link, and wait until this broker's metadata has the
     change.
 
-    This also holds on a slow broker. After a concurrent change the error is retriable, so that the
-    client repeats its call.
+    Unlike `MirrorAdmin`, it waits even if this broker is slow. After a concurrent change the error
+    is retriable, so that the client repeats its call.
     """
     changed = [*paced(topics)]
     if not changed and link is None:

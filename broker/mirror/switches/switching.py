@@ -1,7 +1,12 @@
-"""Serves the actions promote, failover and reverse, and ends the switches that were interrupted.
+"""Serves `ottla mirror promote`, `failover` and `reverse`, and finishes interrupted switches.
 
-The runner performs promotions and failovers, one at a time for each link. A refusal is a result
-with obstacles. An error with a retriable code makes the client repeat its call.
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*switch* changes which cluster accepts writes: it is a promotion, a failover or a reversal. The
+*runner* is the one broker that runs the periodic tasks of all links. It performs promotions and
+failovers, one at a time for each link, and other brokers forward these requests to it.
+
+A refused switch returns a normal report with *obstacles*, which are sentences for the operator. An
+error with a retriable code makes the client repeat its call.
 """
 
 from __future__ import annotations
@@ -71,7 +76,7 @@ logger = logging.getLogger(__name__)
 
 CALL_MS_MAX: Final = 100_000
 PROMOTION_GRACE_SECONDS: Final = 5.0
-"""A promotion whose source hangs delays a failover for this long."""
+"""How long a failover waits for a running promotion before it interrupts the promotion."""
 RESUME_INTERVAL_MS: Final = 1_000
 OBSTACLES_MAX: Final = 20
 _SWITCH_CALL: Final = "switching.switch"
@@ -106,7 +111,10 @@ class SwitchService:
         context.serve(_SWITCH_CALL, self._serve)
 
     async def run(self, name: str) -> None:
-        """End the link's interrupted switches until cancelled. Only the runner calls this."""
+        """Undo interrupted promotions and finish interrupted failovers, until cancelled.
+
+        Only the runner calls this.
+        """
         context = self._context
         lock = self._locks[name] = asyncio.Lock()
         try:
@@ -232,7 +240,9 @@ class SwitchService:
         finally:
             self._promotions.pop(name, None)
             group_source.close()
-        await undo_promotion(context, name)  # This fails if the last command was applied after all.
+        # The promotion's last command may have been applied despite the error. In that case this
+        # call fails.
+        await undo_promotion(context, name)
         return SwitchReport(obstacles=(*denials, *obstacles))
 
     async def _fail_over(
@@ -321,7 +331,7 @@ class SwitchService:
 
 def _reword_for_failover(difference: Difference) -> Difference:
     """Return the difference without the words that fit only a link that still copies."""
-    if difference.kind in (RECORDS, SCHEMAS):  # as in `cause_of`
+    if difference.kind in (RECORDS, SCHEMAS):  # drop the advice, as `stop_cause` does
         return replace(difference, text=difference.text.partition(". ")[0])
     return (
         replace(difference, text=UNKNOWN_TEXT)

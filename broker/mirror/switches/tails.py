@@ -1,7 +1,13 @@
-"""Asks the leaders of this cluster how their logs end, and lets them abort open transactions.
+"""Asks this cluster's leaders how the logs of mirrored topics end, before the topics become
+writable.
 
-A broker first applies the caller's metadata. If a topic is neither copied nor writable in that
-metadata, a committed end is therefore final, whichever replica leads later.
+A *tail* describes the end of one log, with its open transactions. On request, the leaders also
+abort those transactions. A *fault* is the reason why a partition is not ready for a *switch* (a
+promotion, failover or reversal of a mirror).
+
+Before a broker responds, it waits until its metadata is as recent as the caller's. If a topic is
+neither being copied nor writable in that metadata, nothing more is appended. A committed end offset
+is then final, whichever replica leads later.
 """
 
 from __future__ import annotations
@@ -224,6 +230,6 @@ def _read_tail(partition: Partition, copy: CopyReport | None, since_timestamp_ms
 
 
 def _source_producer_id(producer_id: int) -> int:
-    """Return a producer's id at the source. This reverses `batches.renumber`."""
+    """Return a producer's id at the source. This reverses `batches.renumber_producer_id`."""
     is_renumbered = MIRRORED_ID_MIN <= producer_id < DERIVED_ID_MIN
     return producer_id - MIRRORED_ID_MIN if is_renumbered else producer_id

@@ -1,1 +1,1 @@
-"""The runner of a link copies topics, settings, rights and the offsets of groups."""
+"""Copies the topic definitions, settings, ACLs and group offsets of a mirrored cluster."""

@@ -1,9 +1,15 @@
-"""Copies the settings of groups, and quotas.
+"""Copies the settings of groups and the client quotas from a mirrored cluster.
 
-A cluster that only copies one source becomes equal to it. One that also serves other topics keeps
-the values that its own clients may need. What the link cannot read or store is reported, and
-prevents no switch. After a reversal, a value that the other link has not copied stays until the new
-source changes its own (link_notes.py).
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*round* is one pass of the periodic synchronization. A *mark* is a short digest that identifies a
+set of values (link_notes.py).
+
+If this cluster only mirrors one source, its values become equal to the source's. If it also serves
+other topics, it keeps the values that its own clients may need. Values that the link cannot read or
+store are reported, and do not prevent a promotion or failover.
+
+After a *reversal*, the former source mirrors the promoted cluster. It may have values that were
+never copied to that cluster. Such a value is kept until someone changes it at the new source.
 """
 
 from __future__ import annotations
@@ -149,7 +155,10 @@ class ClientSettingsSync:
     def _keeps_local_values(
         self, subject: str, wanted: Mapping[str, object], *, is_unread: bool = False
     ) -> bool:
-        """Return whether the local values were never copied, and the source's are as before."""
+        """Return whether to keep local values that were never copied before a reversal.
+
+        They are kept as long as the source's values have not changed since the reversal.
+        """
         stays = is_unread or digest_mark(subject, wanted) in self._marks
         if stays:
             self._kept_marks.add(digest_mark(subject, wanted))
@@ -169,8 +178,12 @@ class ClientSettingsSync:
     ) -> bool:
         """Return whether to store values that differ. If not, report the difference."""
         scope, source_id = self._scope, self._link.source_cluster_id
-        has_rival = any(link.source_cluster_id != source_id for link in scope.other_links)
-        if scope.has_promoted or (has_rival and present) or (scope.is_shared and may_be_local):
+        has_other_source = any(link.source_cluster_id != source_id for link in scope.other_links)
+        if (
+            scope.has_promoted
+            or (has_other_source and present)
+            or (scope.is_shared and may_be_local)
+        ):
             self._differences.add(_KEPT_TEXT, subject)
             return False
         if present.keys() - wanted.keys():
@@ -256,7 +269,9 @@ class ClientSettingsSync:
                 accepted[key] = spec.canonical(value)
         for change in (
             _config_changes(accepted) * 2
-        ):  # a heartbeat interval may need a refused time-out
+            # Check twice: a heartbeat interval may be valid only with a timeout that the first pass
+            # drops.
+        ):
             try:
                 if change.key in accepted:
                     self._context.check_group_settings([change], accepted)

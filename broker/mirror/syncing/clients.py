@@ -1,8 +1,10 @@
-"""Finds the clients that still use mirrored topics at the source.
+"""Finds the clients that still use the topics of a mirrored cluster (the *source*).
+
+An operator needs this list to move all applications before promoting the mirror.
 
 Kafka's protocol lists no connections. It reports the members of groups and, from 2.8 on, idempotent
-producers. Other clients show only by the offsets that they move. A consumer that neither joins a
-group nor commits is not found.
+producers. Other clients are detected only because end offsets or committed offsets change. A
+consumer that neither joins a group nor commits is not found.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
-"""Turns the results of a link's latest sync rounds into a list of differences. Pure.
+"""Turns the results of a link's latest sync rounds into the list of differences in its status.
 
-A finding stays while the source is unreachable, because a failover must report it.
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*round* is one pass that copies topics, ACLs (*rights*), settings or group offsets. A *finding* is
+something that a round could not make equal. Findings are kept while the source is unreachable,
+because a failover must report them. The module does no I/O.
 """
 
 from __future__ import annotations
@@ -63,15 +66,17 @@ class Findings:
     """Why the latest round of a kind has failed."""
 
     def update_rights(self, found: list[Difference]) -> None:
-        """Store the differences in rights. A round that may not read the source's rights withdraws
-        no finding.
+        """Store the differences in ACLs.
+
+        If the round was not allowed to read the source's ACLs, the earlier findings are kept too.
         """
         is_refused = any(difference.severity == PROBLEM for difference in found)
         self.rights = [*dict.fromkeys([*found, *self.rights])] if is_refused else found
 
     def update_groups(self, groups: CopiedGroups) -> None:
-        """Store a round's findings on groups. A round that missed a coordinator withdraws no
-        finding.
+        """Store a round's findings on groups.
+
+        If the round failed to reach a coordinator, the earlier findings are kept too.
         """
         if not groups.failures:
             self.kept_groups, self.forbidden_groups = set(), set()

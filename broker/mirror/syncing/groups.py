@@ -1,8 +1,13 @@
-"""Copies the offsets of a source's groups to their coordinators in this cluster.
+"""Copies the committed offsets of a mirrored cluster's groups to their coordinators in this
+cluster.
+
+The mirrored cluster is the *source*. A *copy* is a local topic or partition that receives the
+records of the source. The *runner* is the one broker that runs the periodic tasks of all links. A
+*round* is one pass of this task.
 
 A round sends the groups whose offsets have changed, and all groups every FULL_ROUND_INTERVAL_MS. A
-coordinator writes only what differs, and protects what its own clients have committed
-(broker/coordinators/groups/mirrored_offsets.py).
+coordinator writes only what differs, and does not overwrite offsets that local consumers have
+committed (broker/coordinators/groups/mirrored_offsets.py).
 """
 
 from __future__ import annotations
@@ -101,7 +106,8 @@ class GroupCopier:
     ) -> CopiedGroups:
         """Copy the group offsets in all topics, or only in `drained`, whose records are all copied.
 
-        Raises ProtocolError, and pauses inside `run_coroutine`.
+        Raises ProtocolError. Call this under `run_coroutine`, so that its long loops yield to the
+        event loop.
         """
         context, is_final = self._context, drained is not None
         copies = mirroring_topics(context, link.name)
@@ -205,11 +211,14 @@ class GroupCopier:
         async with asyncio.TaskGroup() as senders:
             for _ in range(CALLS_IN_FLIGHT_MAX):
                 senders.create_task(send())
-                await asyncio.sleep(0)  # one part in each turn of the loop
+                await asyncio.sleep(0)  # start one sender in each iteration of the event loop
 
     async def _send_confirmation(self, topics: Collection[str]) -> None:
+        """Tell all coordinators that the group offsets in these topics are up to date."""
+
         async def send(broker_id: int) -> None:
-            with contextlib.suppress(ProtocolError):  # its offsets then do not expire
+            # Without the confirmation, that broker does not expire the copied offsets.
+            with contextlib.suppress(ProtocolError):
                 await self._context.call(broker_id, _CONFIRM_CALL, [*topics], timeout_ms=1_000)
 
         brokers = self._context.state.brokers
@@ -279,12 +288,12 @@ def split_into_calls(groups: Sequence[GroupCopy]) -> Iterator[list[GroupCopy]]:
     count = length = 0
     for group in groups:
         for offset in group.offsets:
-            is_next = not part or part[-1].group_id != group.group_id
+            starts_new_group = not part or part[-1].group_id != group.group_id
             is_full = count == OFFSETS_PER_CALL or length >= METADATA_LENGTH_PER_CALL
-            if is_full or (is_next and len(part) == GROUPS_PER_CALL):
+            if is_full or (starts_new_group and len(part) == GROUPS_PER_CALL):
                 yield part
                 part, count, length = [], 0, 0
-            if is_next or not part:
+            if starts_new_group or not part:
                 part.append(group._replace(offsets=[]))
             part[-1].offsets.append(offset)
             count, length = count + 1, length + len(offset.metadata)

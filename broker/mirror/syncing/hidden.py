@@ -1,4 +1,8 @@
-"""Finds out whether a source hides topics or groups. A listing omits them without an error."""
+"""Detects whether a mirrored cluster (the *source*) hides topics or groups from the mirror's user.
+
+A listing omits what the user may not describe, and reports no error. The mirror would then be
+incomplete without anybody noticing.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,9 @@ from ottla.protocol.messages.describe_configs_response import DescribeConfigsRes
 
 
 def find_hidden(cluster: Cluster, link: MirrorLink, topics: Sequence[str]) -> list[Difference]:
-    """Report the topics and groups that the source may hide. `topics` are some that it has."""
+    """Report the topics and groups that the source may hide. `topics` are names of some topics that
+    exist at the source.
+    """
     found = Differences(TOPICS)
     has_wildcard = any(not {*pattern}.isdisjoint("*?[") for pattern in link.topics or ["*"])
     if has_wildcard and is_ottla(cluster, topics) and hides(cluster.control(), Listing.TOPICS):
@@ -39,7 +45,7 @@ def find_hidden(cluster: Cluster, link: MirrorLink, topics: Sequence[str]) -> li
 def is_ottla(cluster: Cluster, topics: Sequence[str]) -> bool:
     """Return whether the source is Ottla, judging by a topic setting that only Ottla has.
 
-    Kafka would log an error for each call that only Ottla serves.
+    Probing with a request that only Ottla serves would make a Kafka source log an error.
     """
     resources = [
         DescribeConfigsResource(ResourceKind.TOPIC, name, [DELETION_PROTECTION])

@@ -1,12 +1,18 @@
 """Stores sync results in a link's metadata, because a failover needs them without the source.
 
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*note* is a named text in the link's metadata. In a *reversal*, the former source starts to mirror
+the promoted cluster. The *other link* is then the promoted cluster's link.
+
     note                      content
     findings.KIND             the latest differences, as JSON
     declined.KIND             the marks of what the source has, and this link does not copy
     kept.KIND                 the marks that a reversal has received from the other link
 
-KIND is `rights` or `settings`. A mark is a short digest, so the other cluster learns no names from
-it. Without marks, a reversed link could not tell what was never copied from what was revoked.
+KIND is `rights` or `settings`. A *mark* is a short digest of an ACL or a setting, so it reveals no
+names to the other cluster. After a reversal, the new source may lack a local ACL because the ACL
+was never copied, or because it was revoked there. The marks distinguish these cases: only a revoked
+ACL must be removed.
 """
 
 from __future__ import annotations
@@ -90,7 +96,8 @@ def with_reversal_notes(link: MirrorLink, other: LinkPromotion) -> MirrorLink:
 
 
 async def store_notes(context: MirrorContext, link: MirrorLink, notes: Mapping[str, str]) -> None:
-    """Store the notes if they differ, unless a switch has overtaken the round that read `link`.
+    """Store the notes if they have changed, unless the link was promoted or reversed since `link`
+    was read.
 
     An empty text deletes a note. Raises ProtocolError.
     """

@@ -1,7 +1,8 @@
-"""Asks this cluster's coordinators which offsets they have in a link's copies.
+"""Asks this cluster's group coordinators which groups have offsets in mirrored topics.
 
-They store which offsets a local client has moved. A failover therefore learns that also after a
-restart, and without the source.
+Such an offset was either copied from the mirrored cluster, or committed by a local consumer. The
+coordinators store which is the case. A failover can therefore warn about groups that have consumed
+locally, even after a restart and without reaching the mirrored cluster.
 """
 
 from __future__ import annotations
@@ -62,17 +63,17 @@ async def _count_offsets(
     context: MirrorContext, topics: set[str]
 ) -> tuple[Counter[str], list[str]]:
     listed = await context.groups.list_groups()
-    counts, moved = Counter[str](), []
+    counts, consumed_locally = Counter[str](), []
     for start in range(0, len(listed), GROUPS_AT_ONCE):
         chunk = listed[start : start + GROUPS_AT_ONCE]
         results = await asyncio.gather(
             *(_locally_moved_flags(context, group, topics) for group in chunk)
         )
-        for group, moves in paced(zip(chunk, results, strict=True)):
-            counts[group.group_id] = len(moves)
-            if any(moves):
-                moved.append(group.group_id)
-    return +counts, moved
+        for group, moved_flags in paced(zip(chunk, results, strict=True)):
+            counts[group.group_id] = len(moved_flags)
+            if any(moved_flags):
+                consumed_locally.append(group.group_id)
+    return +counts, consumed_locally
 
 
 async def _locally_moved_flags(context: MirrorContext, group: Any, topics: set[str]) -> list[bool]:

@@ -1,7 +1,8 @@
-"""Finds the copies whose originals the source has lost.
+"""Finds the mirrored topics that were deleted or recreated in the mirrored cluster (the *source*).
 
-A source that was rebuilt empty lacks rights and settings that nobody has revoked. A round therefore
-checks for lost topics after it has read the rights and settings, and before it removes any.
+If the source was rebuilt from scratch, it lacks ACLs and settings that nobody has revoked, and the
+mirror must not remove them here. The synchronization therefore checks for lost topics after it has
+read the source's ACLs and settings, and before it removes any local ones.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Compares both clusters without changing anything: for `create`, `update`, `verify`, `reverse`."""
+"""Compares this cluster with a link's source without changing anything.
+
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. The
+commands `ottla mirror create`, `update`, `verify` and `reverse` use the result to show what the
+link would copy, and what would still differ. *Rights* are ACLs.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Reads a source's access control entries, and applies the plan for them (rights_plan.py)."""
+"""Copies the ACLs (*rights*) of a mirrored cluster to this cluster.
+
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. This
+module reads the source's ACLs, and applies the plan that rights_plan.py computes. A *denial* is a
+DENY entry. A mirrored topic is *set aside* when it is renamed to make way for a new copy.
+"""
 
 from __future__ import annotations
 
@@ -91,12 +96,15 @@ async def sync_rights(
 
 
 async def copy_denials_to_aside_name(context: MirrorContext, name: str, aside_name: str) -> None:
-    """Copy a topic's denials to `aside_name`. Call this before the rename. Raises ProtocolError."""
+    """Copy the DENY entries of a topic to its future name `aside_name`.
+
+    Call this before the rename. Raises ProtocolError.
+    """
     await _change_acls(context, denials_for_aside(context.state.acls, name, aside_name), adds=True)
 
 
 async def report_opened_stopped_copies(context: MirrorContext) -> Differences:
-    """Report the rights that open a copy only because `--copy-anew` has renamed it."""
+    """Report ACLs that grant access to a former copy only because `--copy-anew` has renamed it."""
     found, names = Differences(RIGHTS), [*filter(is_set_aside_name, context.state.topic_ids)]
     if names and context.has_authorizer:
         rights = rights_opening_stopped([*context.state.acls], names)

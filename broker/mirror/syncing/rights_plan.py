@@ -1,7 +1,14 @@
-"""Decides which access control entries make the rights on mirrored resources equal. Pure.
+"""Plans which ACL entries to add and remove, so that mirrored resources have the source's ACLs.
+
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A
+*right* is an ALLOW entry, a *denial* is a DENY entry, and an entry *opens* a topic if it grants
+access to it. In a *reversal*, the former source starts to mirror the promoted cluster. The module
+does no I/O.
 
 The plan compares the two clusters as they are. It does not matter who added an entry. Only a
-reversed link needs history: the marks of what the other link has declined to copy (link_notes.py).
+reversed link needs to know the past: it receives *marks*, the digests of the entries that the
+promoted cluster's link did not copy (link_notes.py). In the table, "local" means that the entry is
+neither copied nor removed, and "equal" means that it is added or removed to match the source.
 
     entry                                          what happens
     on the cluster, on users or on tokens          local
@@ -73,7 +80,8 @@ class RightsPlan:
     declined: Collection[str]
     """The marks of the source's entries that this cluster will lack."""
     kept: Collection[str]
-    """The marks of the entries that still stay after a reversal."""
+    """The marks of the local entries that were never copied before a reversal, and are still kept.
+    """
 
     def steps(self) -> Iterator[tuple[bool, list[Acl]]]:
         """Yield the steps as (whether to add, entries).
@@ -213,13 +221,16 @@ class _Planner:
         return kept, guards
 
     def _is_revoked(self, pattern: Acl) -> bool:
-        """Return whether the source has revoked entries into which it has split the pattern."""
+        """Return whether the source has revoked the per-topic entries that were copied in place of
+        `pattern`.
+        """
         scope = self._scope
         names = [*covered_topics(pattern, scope.mirrored), *covered_topics(pattern, scope.others)]
         missing = {name for name in names if literal_acl(pattern, name) not in self._source_acls}
         return len(missing) == len(names) or not missing.isdisjoint(scope.adopted)
 
     def _is_local(self, acl: Acl) -> bool:
+        """Return whether the entry is one that each cluster manages for itself."""
         return acl.principal in self._local_principals or stops_all_writes(acl)
 
     def _is_selected(self, acl: Acl) -> bool:
@@ -230,6 +241,7 @@ class _Planner:
         return not covered_topics(acl, self._scope.others) and _link_selects(self._link, acl)
 
     def _is_followed(self, acl: Acl) -> bool:
+        """Return whether the link keeps this entry equal to the source's."""
         return not self._is_local(acl) and self._is_selected(acl)
 
     def _wanted_acls(self) -> set[Acl]:
@@ -360,7 +372,11 @@ class _Planner:
         return needed
 
     def _initial_link_user_rights(self) -> set[Acl]:
-        """Return the rights that a reversed link needs, if the link's user has no rights here."""
+        """Return the read permissions to copy for the link's own user, which a later reversal
+        needs.
+
+        The result is empty if that user already has entries on the selected resources here.
+        """
         local_acls = [
             acl
             for acl in self._local_acls
@@ -430,7 +446,8 @@ def topics_denied_to_all(acls: Iterable[Acl], topics: Sequence[str]) -> list[str
 def write_denial(acls: Collection[Acl], topics: Sequence[str]) -> tuple[str, Step] | None:
     """Return the cause and the remedy if nobody may write to some of the sorted `topics`.
 
-    The entry that stopped the producers of a former source outlives the reversal.
+    An operator may deny all writes to stop a cluster's producers before a switch. A reversal does
+    not remove that entry, so it would block the producers when they move back.
     """
     if not (denied := topics_denied_to_all(acls, topics)):
         return None
@@ -524,7 +541,7 @@ def _cancelling_denials(right: Acl, granted: Sequence[Acl]) -> list[Acl] | None:
     ):
         return None
     denial = replace(right, permission=AclPermission.DENY)
-    # A right also allows Describe, but its denial does not deny that.
+    # Allowing an operation also allows Describe, but denying the operation does not deny Describe.
     implied = _IMPLIED_OPERATIONS.get(right.operation)
     return [denial, replace(denial, operation=implied)] if implied and not related else [denial]
 
@@ -575,9 +592,9 @@ def _link_selects(link: MirrorLink, acl: Acl) -> bool:
     ):
         return False
     for pattern in included or [WILDCARD]:
-        head = _literal_prefix(pattern)
-        has_wildcard = pattern != head
-        if head.startswith(prefix) or (has_wildcard and prefix.startswith(head)):
+        literal_start = _literal_prefix(pattern)
+        has_wildcard = pattern != literal_start
+        if literal_start.startswith(prefix) or (has_wildcard and prefix.startswith(literal_start)):
             return True
     return False
 

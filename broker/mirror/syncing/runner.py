@@ -1,9 +1,12 @@
-"""Syncs topics, ACLs, settings and group offsets from a link's source periodically.
+"""Periodically copies topics, ACLs, settings and group offsets from a link's source.
 
-One broker runs all links.
-A round compares both sides, so a new runner needs only the link's notes (link_notes.py). Groups
-have their own rounds and connections: a failover needs recent offsets, however long the topics
-take.
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. The
+*runner* is the one broker that runs the periodic tasks of all links. A *round* is one pass of one
+such task, and its *findings* are what it could not make equal.
+
+Each round compares both clusters afresh. A new runner therefore needs no state except what is
+stored in the link (link_notes.py). Group offsets have their own rounds and connections, because a
+failover needs recent offsets even if a round of topics takes long.
 """
 
 from __future__ import annotations
@@ -129,7 +132,10 @@ class LinkRunner:
 
     @property
     def error(self) -> str | None:
-        """Why no topic can follow, such as an unreachable source."""
+        """Why the latest round of topics failed, for example an unreachable source.
+
+        None if it did not fail.
+        """
         return self._findings.faults.get(TOPICS)
 
     @property
@@ -192,7 +198,8 @@ class LinkRunner:
     async def final_sync(self, topics: Collection[str], group_ids: Collection[str]) -> set[str]:
         """Copy everything except records, for mirroring topics that have caught up.
 
-        Returns `CopiedGroups.kept`. Raises ProtocolError if anything is missing.
+        Returns the groups that have consumed in this cluster and keep their own offsets. Raises
+        ProtocolError if anything could not be copied.
         """
         before = self._partition_counts(topics)
         sources = map(self._source, ("topics", "groups", "settings"))
@@ -285,9 +292,10 @@ class LinkRunner:
             self._findings.plan = plan
 
     async def _sync_rights(self, new_topics: Collection[str]) -> None:
-        """Copy the rights. This precedes the creation of `new_topics`.
+        """Copy the ACLs. This runs before `new_topics` are created.
 
-        A local pattern would otherwise allow access to a new copy until the next round.
+        Otherwise a local wildcard or prefix ACL would grant access to a new topic until the next
+        round.
         """
         context, link, source = (
             self._context,
@@ -346,7 +354,9 @@ class LinkRunner:
     async def _watch_end_offsets(self) -> None:
         names = self._topic_names()
         generation = self._context.link(self._name).generation
-        if generation != self._ends_generation:  # the source's logs have grown as copies
+        # After a reversal, earlier growth of the source's logs came from mirroring, not from
+        # producers.
+        if generation != self._ends_generation:
             self._end_offset_changes, self._ends_generation = ChangeTracker(), generation
 
         def read(cluster: Cluster) -> None:

@@ -1,4 +1,10 @@
-"""Divides this cluster's topics into those that a link mirrors and all others. Pure."""
+"""Divides this cluster's topics into those that a link mirrors and all others.
+
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. The
+synchronization of ACLs and settings uses this division to leave the other topics' applications
+undisturbed. In a *reversal*, the former source starts to mirror the promoted cluster. A topic is
+*set aside* when it is renamed to make way for a new copy. The module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -49,6 +55,7 @@ class LinkScope:
     other_links: Sequence[MirrorLink] = ()
     """The other links that still follow their sources."""
     has_promoted: bool = False
+    """Whether some of the link's topics are promoted, so that applications may use this cluster."""
     lost: Sequence[str] = ()
     """The topics in `mirrored` whose originals are deleted or recreated (lost.py)."""
 
@@ -113,8 +120,8 @@ class LinkScope:
         )
 
     def check_current(self, context: MirrorContext, link: MirrorLink) -> None:
-        """Raise REQUEST_TIMED_OUT if a switch has overtaken the round, which then must
-        not write.
+        """Raise REQUEST_TIMED_OUT if the link was promoted or the other topics have changed since
+        the scope was built. The caller's plan is then outdated, and must not be applied.
         """
         if context.link(link.name).is_promoted or LinkScope.of(context, link).others != self.others:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the topics have just changed here")

@@ -1,4 +1,8 @@
-"""Reads the groups of a source. All functions run in the thread of a `Source`.
+"""Reads the groups and committed offsets of a mirrored cluster (the *source*).
+
+The functions block, and run in the thread of a `Source` client. The *link's user* is the principal
+with which the mirror logs in. A *fault* is a sentence that explains why some offsets may be
+missing.
 
 The broker that lists a group is its coordinator. A broker or a group that fails is reported, and
 the others are still read. All brokers are asked at once, each for all its groups.
@@ -103,7 +107,8 @@ def query_coordinators(
         # A fenced broker stays in the list for a moment, and has no groups.
         if isinstance(result, Exception) and (not before or broker_id in before):
             faults.append(f"at the source, {sentence(result)}")
-    # No broker lists a group that has no coordinator, and one that moves can escape both lists.
+    # Two kinds of group are missing from all listings: a group without a coordinator, and a group
+    # that moved between two brokers while they were asked.
     if None in before or (before and before != _coordinators(cluster)):
         faults.append("some groups of the source have no coordinator at the moment")
     return [result for result in results if not isinstance(result, Exception)]
@@ -125,8 +130,9 @@ def read_groups(
     found = reading.found
     query_coordinators(cluster, reading.read, found.faults, checks_coordinators=checks_coordinators)
     if reading.caught_up_partitions:
-        # Kafka stores a start offset before the latest acknowledged records. A share group
-        # without lag has finished all that the log had before the request.
+        # In Kafka, a share group's stored start offset can trail its acknowledged records. If the
+        # group has no lag, it has finished all records that existed before the request. So read the
+        # log ends, then the groups again, and use the log end where there is still no lag.
         ends = _last_stable_offsets(
             cluster, {key for _, key in reading.caught_up_partitions}, found.faults
         )

@@ -1,4 +1,7 @@
-"""Reads the members of a source's groups, with one round trip for each type of group."""
+"""Reads the members of the groups in a mirrored cluster, to find consumers that still run there.
+
+Each type of group has its own describe API. The APIs are tried in turn, with one round trip each.
+"""
 
 from __future__ import annotations
 
@@ -71,7 +74,7 @@ def _describe(connection: Connection, key: ApiKey, group_ids: Sequence[str]) -> 
 def _to_active_group(key: ApiKey, group: Any) -> ActiveGroup:
     try:
         topics = frozenset(_assigned_topics(key, group))
-    except DecodeError:  # a client chooses these bytes
+    except DecodeError:  # a client wrote the assignment, so it may be malformed
         topics = frozenset()
     members = (
         f"{member.client_id} at {member.client_host.lstrip('/')}" for member in group.members

@@ -1,7 +1,12 @@
-"""Creates the copies of a source's topics, and follows their partitions and settings.
+"""Creates a local copy of each selected topic of a mirrored cluster, and keeps its definition in
+step.
 
-A copy is created together with its settings, and never if those cannot be read. The source's
-defaults count too: this cluster's must not delete a record sooner after the promotion.
+A *link* is the connection through which this cluster mirrors another cluster, the *source*. A copy
+*follows* its source topic: each periodic *round* updates its partition count and settings.
+
+A copy is created together with its settings, and is not created if the settings cannot be read.
+Settings that the source topic inherits from its cluster's defaults are considered too. Otherwise
+this cluster's defaults could delete records sooner once the copy is promoted.
 """
 
 from __future__ import annotations
@@ -59,7 +64,8 @@ DELETING_ROUNDS_MIN: Final = 4
 DELETING_MS_MIN: Final = 9_000
 """A setting that deletes more records waits this long, and for DELETING_ROUNDS_MIN rounds.
 
-The source may have returned with an older state, and the leaders need time to stop its topics.
+The source may have been rolled back to an older state. The partition leaders need time to detect
+that and stop copying, before the old setting deletes records here.
 """
 _TOPICS_PER_CALL: Final = 2_000
 """The most topics whose settings are read at once, which limits the memory used."""
@@ -79,9 +85,10 @@ SOURCE_SYSTEM_TOPICS: Final = (
     *("__confluent.support.metrics", "_redpanda.*", "__redpanda.*", "_redpanda_e2e_probe"),
     "__auto_balancer_metrics",
 )
-"""Topics in which a source or its operator describes the source itself. They are never idle.
+"""Topics with the source's own metrics or metadata, which are not mirrored by default. They are
+written continuously, so they would block a promotion.
 
-Applications use leading underscores too, so no general rule is safe.
+Applications use leading underscores too, so the names are listed one by one.
 """
 _SOURCE_SYSTEM_TOPIC_PATTERN: Final = re.compile(
     "|".join(map(fnmatch.translate, SOURCE_SYSTEM_TOPICS))
@@ -248,7 +255,7 @@ def plan_mirrored_topic(
             configs[key] = TOPIC_CONFIGS[key].canonical(source.values[key])
     text = source.values.get(MIN_INSYNC_REPLICAS, "")
     min_isr = int(text) if text.isdecimal() else 1
-    if replication_factor < _replication_factor(topic):  # one replica must be able to stop
+    if replication_factor < _replication_factor(topic):  # leave room for one replica to be down
         min_isr = min(min_isr, replication_factor - 1)
     if min_isr > int(defaults[MIN_INSYNC_REPLICAS]):
         configs[MIN_INSYNC_REPLICAS] = str(min_isr)
@@ -285,7 +292,8 @@ async def plan_mirrored_topics(
 class TopicSync:
     """Syncs the topics of one link.
 
-    Methods raise ProtocolError and pause inside `run_coroutine`.
+    Methods raise ProtocolError. Call them under `run_coroutine`, so that their long loops yield to
+    the event loop.
     """
 
     def __init__(self, context: MirrorContext) -> None:
@@ -331,7 +339,9 @@ class TopicSync:
                 plan.updates[name] = replace(change, configs=None)
                 if not change.partition_count:
                     del plan.updates[name]
-        if plan.updates:  # the settings of a recreated topic could delete the former one's records
+        # Check the topic ids again. If a topic was just recreated at the source, its new settings
+        # could delete the records in the copy of the former topic.
+        if plan.updates:
             latest = (await source.topics(plan.updates)).found
             plan.updates = {
                 name: change
@@ -472,12 +482,12 @@ class TopicSync:
 
         An operator can then restart them with `--copy-anew`.
         """
-        state, returned = self._context.state, []
+        state, recreated = self._context.state, []
         for copy in state.topics_of_link(link.name):
             topic = listed.found.get(state.topics[copy.topic_id].name)
             if copy.reason == DELETED_REASON and topic is not None and is_recreated(copy, topic):
-                returned.append(replace(copy, reason=_RECREATED_REASON))
-        return returned
+                recreated.append(replace(copy, reason=_RECREATED_REASON))
+        return recreated
 
     def _topics_to_stop(
         self, copies: Mapping[str, MirroredTopic], listed: SourceTopics
