@@ -1,4 +1,7 @@
-"""Imports delivery and share groups when they are first needed, so that a node starts sooner."""
+"""Creates the broker's share group components (KIP-932) on first use.
+
+Their modules are imported only then, so that a node starts sooner.
+"""
 
 from __future__ import annotations
 

@@ -11,8 +11,8 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
 
 TYPES_MAX: Final = 20_000
-"""The most acknowledge types for one partition in one request. No member can have more records
-locked.
+"""The most acknowledge types for one partition in one request. A member cannot have more records
+than this acquired at once.
 """
 
 

@@ -1,4 +1,8 @@
-"""Serves the requests of share consumers for the partitions that this broker leads."""
+"""Serves ShareFetch and ShareAcknowledge for the partitions that this broker leads (KIP-932).
+
+A *share session* is the broker's record of the partitions from which one member fetches. A fetch
+*locks* the records that it delivers, until the member acknowledges them or the lock expires.
+"""
 
 from __future__ import annotations
 
@@ -62,13 +66,14 @@ class ShareLeader:
         )
         if session.interrupt is not None:
             session.interrupt()
-        exchange = _PendingRequest(self.partitions, session, request)
-        exchange.start()
-        # `start` may have paused, and the connection may have ended the session meanwhile.
+        pending_request = _PendingRequest(self.partitions, session, request)
+        pending_request.start()
+        # `start` may have yielded to the event loop. If the connection closed meanwhile, the
+        # session is already removed.
         is_closing = request.session_epoch == CLOSING_EPOCH
         if is_closing and session in self.sessions:
             self._close(session)
-        return exchange.future
+        return pending_request.future
 
     def connection_lost(self, connection_id: str) -> None:
         for session in self.sessions.of_connection(connection_id):
@@ -78,7 +83,7 @@ class ShareLeader:
         if session.interrupt is not None:
             session.interrupt()
         self.sessions.remove(session)
-        # The member may also have locks in partitions that its session has forgotten.
+        # The member may also have locks in partitions that it has removed from its session.
         for partition in self.partitions.by_group.get(session.member.group_id, {}).values():
             partition.release_all(session.member)
 

@@ -1,4 +1,9 @@
-"""The share partitions that are in this broker's memory."""
+"""The registry of the share partitions that are loaded in this broker's memory.
+
+A *share partition* is one partition as one share group (KIP-932) consumes it. The partition's
+leader loads it at the first fetch. The registry also caches each group's settings (its *rules*),
+and keeps the counters for metrics.
+"""
 
 from __future__ import annotations
 
@@ -20,11 +25,12 @@ if TYPE_CHECKING:
 
 PARTITIONS_MAX: Final = 50_000
 UNUSED_COUNTS_MAX: Final = 1_000
-"""How many pairs of group and topic keep their counts without a loaded partition."""
+"""How many (group, topic) pairs keep their metric counters after their last partition was unloaded.
+"""
 
 
 class LoadedPartitions:
-    """The loaded share partitions. A fetch loads one, and it decides itself when to unload."""
+    """The loaded share partitions. Each one unloads itself by calling `forget`."""
 
     def __init__(
         self,
@@ -49,7 +55,10 @@ class LoadedPartitions:
         self._unused_counts: dict[tuple[str, str], None] = {}  # the oldest first
         self._rules: dict[str, ShareGroupRules] = {}  # only of groups in `by_group`
         self.version = 0
-        """A counter of the metadata changes after which sessions must read all their partitions."""
+        """Counts the metadata changes that may affect access, such as new ACLs.
+
+        After such a change, each share session must check all its partitions again.
+        """
         metadata.subscribe(self._on_metadata)
 
     def _on_metadata(self, delta: MetadataDelta) -> None:

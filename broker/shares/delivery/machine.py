@@ -1,15 +1,20 @@
 """The delivery state of one share partition (KIP-932). Pure: no I/O and no clock.
 
+A *share partition* is one partition as one share group (KIP-932) consumes it. A member *locks*
+(acquires) the records that it receives. A *run* is a range of consecutive offsets in the same
+state. A *dead letter* reports a failed record in another topic. Each record passes through these
+states:
+
     AVAILABLE ── acquire ──▶ ACQUIRED ── accept ──▶ ACKNOWLEDGED
       │   ▲                   │    │
       │   └─ release, expiry ─┘    └─ reject, limit ──▶ ARCHIVING (only with dead letters)
       │                                                     ▼
       └──── no record for consumers at this offset ─────▶ ARCHIVED
 
-Locks are not stored. Every other change awaits a write, and nothing else happens to its offsets
-until `on_written`. A change is never undone: a failed write may have been stored, so the next write
-repeats it. A delivery with count n therefore implies that n - 1 is stored, and no leader delivers
-the record with a lower count.
+Locks exist only in memory. Every other change must be written to the share coordinator, and its
+offsets do not change again until `on_written`. A change is never undone: a failed write may have
+been stored, so the next write repeats it. Before a record is delivered for the nth time, the count
+n - 1 is therefore stored. A new leader never delivers the record with a count below n.
 
 A record is in flight from its first delivery until its final state is stored. New records are
 delivered only while both the records in flight and the runs are fewer than the limit.
@@ -46,6 +51,7 @@ class RecordCounts:
     renewed: int = 0
     lock_timeouts: int = 0
     past_limit: int = 0
+    """The records that were given up because they reached the delivery count limit."""
     dead_letters: int = 0
 
 
@@ -54,7 +60,10 @@ class DeliveryPlan(NamedTuple):
 
     offset: int
     counted_offset: int
-    """The offset from which `records_max` counts. Available records below it are already deducted.
+    """The offset from which `records_max` is counted.
+
+    The available records between `offset` and this offset are delivered too, and were already
+    subtracted from `records_max`.
     """
     records_max: int
     is_suspect: bool = False
@@ -141,22 +150,24 @@ class ShareMachine:
     def _plan_redelivery(
         self, first: Run, following: Iterable[Run], records_max: int
     ) -> DeliveryPlan:
-        """Fill a delivery that begins with `first` from later available runs, and new records.
+        """Plan a delivery that begins with `first`, and continues with later available runs and new
+        records.
 
         The response also carries the locked and finished records in between, which the member
-        discards. The offer therefore passes at most `records_max` of them.
+        discards. To limit that waste, the plan ends once it would skip more than `records_max` such
+        records.
         """
-        last, left, passed = first, records_max, 0
+        last, records_left, skipped_records = first, records_max, 0
         for run in following:
-            if last.size >= left or passed > records_max:
+            if last.size >= records_left or skipped_records > records_max:
                 break
             if _is_available(run):
-                last, left = run, left - last.size
+                last, records_left = run, records_left - last.size
             else:
-                passed += run.size
-        if last.size < left and passed <= records_max:
-            return DeliveryPlan(first.first_offset, self.runs.end_offset, left - last.size)
-        return DeliveryPlan(first.first_offset, last.first_offset, left)
+                skipped_records += run.size
+        if last.size < records_left and skipped_records <= records_max:
+            return DeliveryPlan(first.first_offset, self.runs.end_offset, records_left - last.size)
+        return DeliveryPlan(first.first_offset, last.first_offset, records_left)
 
     def acquire(
         self,
@@ -170,8 +181,8 @@ class ShareMachine:
     ) -> list[AcquiredRange]:
         """Lock available records, and archive the offsets that have no record for consumers.
 
-        `batches` are consecutive batches of the log, from the first that ends at or above the
-        offer's offset. `is_strict` is the acquire mode record_limit (KIP-1206).
+        `batches` are consecutive batches of the log, starting with the first one that ends at or
+        above `offer.offset`. `is_strict` is the acquire mode record_limit (KIP-1206).
         """
         runs = self.runs
         if offer.is_suspect:

@@ -1,4 +1,12 @@
-"""A share partition on its leader: connects the machine to the log, to timers and to fetches."""
+"""Runs one share partition on its leader: connects its state machine to the log, timers and
+fetches.
+
+A *share partition* is one partition as one share group (KIP-932) consumes it. The *machine*
+(machine.py) tracks the state of each record, and the share coordinator stores that state. A *round*
+is one read or write at the share coordinator. A successful round *confirms* that nobody has reset
+the state. A *waiter* is a fetch that waits for records. A *subscriber* is a share session that
+skips this partition until it has something to deliver.
+"""
 
 from __future__ import annotations
 
@@ -95,10 +103,11 @@ class PartitionHost(Protocol):
 class SharePartition:
     """One partition as one share group consumes it.
 
-    It lasts for one leader epoch at most. Fetches wait in one queue. When records become available,
-    the fetch that has waited longest receives them, and the others are not woken.
+    The object is closed when the leader epoch ends, at the latest. Fetches wait in one queue. When
+    records become available, the fetch that has waited longest receives them, and the others are
+    not woken.
 
-    It begins to load its state when it is created.
+    The constructor starts loading the state from the share coordinator.
     """
 
     def __init__(self, key: ShareKey, replica: Partition, host: PartitionHost) -> None:
@@ -185,7 +194,9 @@ class SharePartition:
         return self._read(readable_bytes, offer, ResponseBudget(1, bytes_max), rules) or 0
 
     def is_drained(self) -> bool:
-        """Whether no fetch can receive records or an error before `subscribers` are woken."""
+        """Return whether there is nothing to deliver or report, so that sessions can skip this
+        partition until they are woken.
+        """
         try:
             return not self.is_reading and self._plan_delivery(1, self.rules) is None
         except ProtocolError:
@@ -209,7 +220,9 @@ class SharePartition:
         rules: ShareGroupRules,
     ) -> T | None:
         look_up = partial(read, self.replica, offer, budget, rules)
-        # The read after a load may wait, so that it ends even if the page cache keeps nothing.
+        # Normally a read fails with NotCached instead of blocking. Directly after
+        # `_load_into_cache` it may block. Otherwise it would never succeed if the page cache has
+        # already dropped the data.
         is_warm, self._is_cache_loaded = self._is_cache_loaded, False
         try:
             return look_up() if is_warm else run_from_page_cache(look_up)
@@ -220,8 +233,8 @@ class SharePartition:
             )
             return None
         except NotDownloaded:
-            # The replica wakes this share partition. An error would only make the client ask again
-            # at once.
+            # The records are being downloaded from tiered storage, and the replica wakes this share
+            # partition afterwards. An error would only make the client retry at once.
             return None
         except ProtocolError as error:
             self.replica.note_failure(error)

@@ -1,4 +1,9 @@
-"""Serves a ShareFetch request: acquires records, and waits for them if there are none."""
+"""Serves a ShareFetch request: acquires records, and waits for them if there are none.
+
+A *share partition* is one partition as one share group (KIP-932) consumes it. The share coordinator
+stores its state. A *round* is one read or write of that state. A successful round *confirms* that
+nobody has reset the state. A *turn* is one iteration of the event loop.
+"""
 
 from __future__ import annotations
 
@@ -24,29 +29,36 @@ FETCH_GAP_MS: Final = 1_000
 CONFIRMED_MS_MAX: Final = 30_000
 """How long the state counts as confirmed for a member that fetches without a pause."""
 CONFIRMATION_WAIT_MS_MAX: Final = 500
-"""How long a fetch after a silence waits until all its partitions are confirmed, within its
-`max_wait_ms`. Otherwise the response would have only the partition that is confirmed first."""
+"""How long a fetch that follows a pause of FETCH_GAP_MS waits until all its partitions are
+confirmed, within its `max_wait_ms`. Otherwise the response would have only the partition that is
+confirmed first.
+"""
 EXTRA_WAIT_MS_MAX: Final = 4_000
 """How long after `max_wait_ms` a fetch without records waits for partitions that are not ready."""
 OPENED_PER_TURN: Final = 100
 """How many partitions that are new to the session are opened in one turn of the loop."""
 POLLED_PER_TURN: Final = 100
-"""How many partitions are asked for records in one turn. A turn that finds some responds."""
+"""How many partitions are checked for records in one turn.
+
+If any has records, the fetch responds without checking the rest.
+"""
 
 _ranks: Final = count()
 
 
 class PendingFetch:
-    """One fetch that may wait for records. It touches only the changed partitions of its session.
+    """One fetch that may wait for records. It reads only those partitions of its session that have
+    changed.
 
-    Records are acquired only in the step that completes the response, so a lock never runs while
-    its response waits.
+    Records are acquired only in the step that completes the response. A record's lock therefore
+    never starts to expire while the response is still waiting.
 
-    A reset of offsets does not notify the partition's leader. It needs an empty group, so only a
-    member that has joined since can meet outdated state. The state is therefore confirmed with the
-    share coordinator whenever a member may have just joined.
+    When an operator resets a group's offsets, the partition's leader is not notified. A reset
+    requires an empty group, so only a member that joined afterwards could be served from the
+    outdated state. The state is therefore confirmed with the share coordinator whenever a member
+    may have just joined.
 
-    It adds to `results`, and calls `on_done` once.
+    The fetch adds its results to `results`, and calls `on_done` once.
     """
 
     def __init__(
@@ -76,17 +88,18 @@ class PendingFetch:
         self._is_done = False
 
     def start(self) -> None:
-        session, reader = self._session, (self._loaded.version, self._request.identity)
+        session, access_version = self._session, (self._loaded.version, self._request.identity)
         was_silent = self._began_ms - session.fetched_ms >= FETCH_GAP_MS
         age_ms_max = FETCH_GAP_MS if was_silent else CONFIRMED_MS_MAX
         if was_silent:
             self._confirmation_wait_ms = min(CONFIRMATION_WAIT_MS_MAX, self._request.max_wait_ms)
         is_due = session.confirmed_ms <= self._began_ms - age_ms_max
         if is_due:
-            # Confirm some early. Otherwise each partition would cause a pass over all of them.
+            # Also confirm the partitions that are only halfway to being due. Otherwise they would
+            # become due one by one, and each would cause a pass over all partitions.
             age_ms_max = min(age_ms_max, CONFIRMED_MS_MAX // 2)
-        if is_all := is_due or reader != session.access_version:
-            session.access_version, session.confirmed_ms = reader, self._began_ms
+        if is_all := is_due or access_version != session.access_version:
+            session.access_version, session.confirmed_ms = access_version, self._began_ms
         self.rank, session.add_to_fetch = next(_ranks), self._watch
         self._open_in_parts(
             iter(session.partitions_to_read(is_all=is_all)), self._began_ms - age_ms_max
@@ -187,8 +200,9 @@ class PendingFetch:
                     entry.awaited_round = partition.stored.request_round()
             elif partition.stored.confirmed_ms <= confirmed_ms_min:
                 next_round = partition.stored.request_round()
-                # If a slow member awaited a new round with each fetch, it would receive only the
-                # partitions that its own acknowledgements confirm.
+                # Keep waiting for the earlier round, if there is one. If a slow member waited for a
+                # new round with each fetch, it would receive records only from partitions that its
+                # own acknowledgements had just confirmed.
                 entry.awaited_round = entry.awaited_round or next_round
             if partition is not None:
                 self._open_partitions[partition] = entry
@@ -208,7 +222,9 @@ class PendingFetch:
         )
 
     def _poll_in_parts(self, remaining: list[SharePartition], then: Callable[[], None]) -> None:
-        """Poll until a part has records, and then call `then`."""
+        """Poll the partitions in groups of POLLED_PER_TURN until a group has records or none is
+        left. Then call `then`.
+        """
         part, remaining = remaining[:POLLED_PER_TURN], remaining[POLLED_PER_TURN:]
         self._poll_each(part)
         self._acquire_if_enough()

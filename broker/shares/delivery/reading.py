@@ -1,6 +1,10 @@
 """Reads batch headers from the log for a share partition, and checks old batches for damage.
 
-These functions change nothing, so `storage.vfs.run_from_page_cache` may end them at any read.
+A *share partition* is one partition as one share group (KIP-932) consumes it. A `DeliveryPlan` (the
+*offer*) describes which offsets the next delivery wants.
+
+`storage.vfs.run_from_page_cache` aborts a function at the first read that would block on the disk.
+These functions change no state, so they can safely be aborted and repeated.
 """
 
 from __future__ import annotations
@@ -29,8 +33,8 @@ if TYPE_CHECKING:
 BATCHES_MAX: Final = 1_000
 """The most batch headers that one response may read. Reading them takes about 2 ms."""
 CHECKED_BYTES_MAX: Final = 2 * 1024 * 1024
-"""The most bytes of old batches that a response checks, since the check cannot pause. The batch
-that reaches this size is the last.
+"""The most bytes of old batches that are checked for one response, because the check blocks the
+event loop. The batch that reaches this size is the last one in the response.
 """
 
 _LAST_OFFSET: Final = itemgetter(1)
@@ -42,10 +46,14 @@ class ResponseBudget:
 
     records: int
     size: int
+    """The bytes that still fit."""
     is_strict: bool = False
     """Whether `records` also applies in the middle of a batch (KIP-1206)."""
     range_records: int = 0
-    """The `batch_size` of ShareFetch, or 0 for no limit. A range of this size ends with its batch.
+    """The `batch_size` of ShareFetch, or 0 for no limit.
+
+    Once a range of acquired records reaches this size, it is closed at the end of the current
+    batch.
     """
     batches: int = BATCHES_MAX
     checked_bytes: int = CHECKED_BYTES_MAX
@@ -54,6 +62,7 @@ class ResponseBudget:
 
     @property
     def is_spent(self) -> bool:
+        """Whether one of the limits is used up, so that nothing more fits into the response."""
         return min(self.records, self.size, self.batches, self.checked_bytes) <= 0
 
 
@@ -77,7 +86,9 @@ class Batches:
     def split(
         self, acquired: Iterable[AcquiredRange], range_records: int
     ) -> Iterator[AcquiredRange]:
-        """End each range with the batch in which it reaches `range_records` offsets."""
+        """Split the acquired ranges at batch boundaries, so that each part has about
+        `range_records` offsets.
+        """
         for first_offset, last_offset, delivery_count in acquired:
             begin = first_offset
             while 0 < range_records <= last_offset - begin:
@@ -115,7 +126,9 @@ def read_batches(
 ) -> Batches | None:
     """Return the batches that cover an offer, or None. Raises the errors of `Partition.read`.
 
-    Skipped batches are checked too: a wrong header would otherwise archive their records.
+    Batches that are not delivered, such as control batches, are checked for damage too. Otherwise a
+    damaged header could make ordinary records look undeliverable, and the group would skip them for
+    good.
     """
     source = replica.read(
         offer.offset,

@@ -1,4 +1,8 @@
-"""The settings of one share group, as its share partitions apply them."""
+"""The effective settings of one share group (KIP-932), which control how its records are delivered.
+
+A *suspect* is a record whose delivery has failed repeatedly. Suspects are delivered in ever smaller
+groups, to isolate a record that crashes its consumer.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +37,8 @@ class ShareGroupRules:
         """Return how many suspects one delivery may contain, if `records` became suspect together.
 
         The number halves with each failure, and the last attempt has a single record. A record that
-        crashes its consumer thus reaches the limit without its neighbours.
+        crashes its consumer thus reaches the delivery count limit alone, and its neighbours can
+        still be processed.
         """
         if delivery_count >= self.delivery_count_limit - 1:
             return 1

@@ -1,4 +1,9 @@
-"""The offsets of a share partition as runs of equal state, and the spans that a delivery covers."""
+"""The data structures with which a share partition tracks its offsets and chooses a delivery.
+
+A *share partition* is one partition as one share group (KIP-932) consumes it. A *run* is a range of
+consecutive offsets with the same delivery state. A *span* is a range of log offsets that either has
+records for consumers or has none, as with control batches and gaps.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +42,10 @@ class Run:
     cause: DeadLetterCause | None = None
     """Why the records are given up. It is None unless the state is ARCHIVING."""
     suspect_run_size: int = 0
-    """The run's size when it was first delivered apart after failures, or 0. Not stored."""
+    """The run's size when repeated failures first caused it to be delivered separately, or 0.
+
+    It is not stored.
+    """
 
     @property
     def size(self) -> int:

@@ -1,4 +1,9 @@
-"""Share sessions (KIP-932), and their requests and results, independent of the wire format."""
+"""Share sessions (KIP-932), and their requests and results, independent of the wire format.
+
+A *share session* is the broker's record of the partitions from which one member fetches. A *share
+partition* is one partition as one share group consumes it. A *round* is one read or write of its
+state at the share coordinator, and a successful round *confirms* that nobody has reset that state.
+"""
 
 from __future__ import annotations
 
@@ -43,8 +48,8 @@ class Member(NamedTuple):
 class SessionPartition:
     """One partition of a session. It is either in the session's `changed`, or *idle*.
 
-    An idle partition had nothing to deliver, and its share partition will report the next change.
-    No fetch touches it.
+    An idle partition had nothing to deliver. Fetches skip it until its share partition calls
+    `wake`.
     """
 
     key: ShareKey
@@ -91,13 +96,16 @@ class ShareSession:
     member: Member
     connection_id: str
     owner: str = ""
-    """The user or the address for which the session counts."""
+    """The user or client address whose limits this session counts against."""
     next_session_epoch: int = 1
     partitions: dict[ShareKey, SessionPartition] = field(default_factory=dict)
     changed: dict[SessionPartition, None] = field(default_factory=dict)
     ranks: Iterator[int] = field(default_factory=count)
     access_version: Hashable = None
-    """The rights and settings with which the idle partitions were read."""
+    """Identifies the ACLs and settings under which the idle partitions were last checked.
+
+    If it changes, all partitions are checked again.
+    """
     confirmed_ms: int = 0
     """The state of every idle partition was confirmed at this time or later."""
     add_to_fetch: Callable[[SharePartition, SessionPartition], None] | None = None
@@ -114,7 +122,7 @@ class ShareSession:
         )
         self.changed = dict.fromkeys(
             entries
-        )  # a dict never shrinks, and neither does its iteration
+        )  # Rebuild the dict. After deletions a dict keeps its capacity, and stays slow to iterate.
         return entries
 
 
@@ -243,13 +251,13 @@ class ShareRequest:
     check_topic: Callable[[Uuid], None] | None = None
     """Raises ProtocolError if the client may not read a topic."""
     check_leader: Callable[[ShareKey], None] | None = None
-    """Raises ProtocolError if another replica may have succeeded the leader of a partition."""
+    """Raises ProtocolError if this broker may have been replaced as the partition's leader."""
     budget: ResponseBudget | None = None
     forgotten: Collection[ShareKey] = ()
     min_bytes: int = 1
     max_wait_ms: int = 0
     owner: str = ""
-    """The user or the address for which a new session counts."""
+    """The user or client address whose limits a new session counts against."""
     identity: Hashable = None
     """All that determines the results of `check_topic` and `check_leader`, besides the principal.
     """

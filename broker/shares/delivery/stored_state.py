@@ -1,4 +1,9 @@
-"""Loads the machine of a share partition from the share coordinator, and stores its changes."""
+"""Loads a share partition's state from the share coordinator, and stores its changes there.
+
+A *share partition* is one partition as one share group (KIP-932) consumes it. Its leader keeps the
+delivery state in memory, in a `ShareMachine` (the *machine*). The share coordinator keeps the
+durable copy.
+"""
 
 from __future__ import annotations
 
@@ -79,7 +84,11 @@ class StoredState:
             on_stored(error)
 
     async def run(self, user: StateListener) -> ProtocolError:
-        """Work until cancelled, or return the error for clients that ends the share partition."""
+        """Perform rounds until cancelled.
+
+        After a permanent failure, return the error that clients receive when the share partition
+        closes.
+        """
         while True:
             self._round_requested.clear()
             self._round += 1
@@ -100,7 +109,8 @@ class StoredState:
             self.confirmed_round, self.confirmed_ms = self._round, self._clock.now_ms()
             stored, self._in_this_round = self._in_this_round, []
             try:
-                user.on_confirmed()  # first, so that fetches that wait already keep their turn
+                # first, so that fetches that are already waiting are served first.
+                user.on_confirmed()
             finally:
                 for on_stored in stored:
                     on_stored(None)
@@ -113,7 +123,8 @@ class StoredState:
             self.machine = await user.create_machine(state)
             if state.start_offset is not None:
                 return
-            # Store the chosen start. The next leader would choose a later one, and skip records.
+            # Store the start offset that share.auto.offset.reset has just chosen. Otherwise the
+            # next leader would choose a later one, and skip records.
         write = self.machine.begin_write()
         await self._states.write(
             self._key, self._state_epoch, self._leader_epoch, write.start_offset, write.batches

@@ -41,7 +41,7 @@ def assign(
 
 
 def _sorted_partitions(partitions: TopicPartitions) -> list[_Partition]:
-    """Return the partitions in sorted order, with pauses for the event loop."""
+    """Return the partitions in sorted order, yielding to the event loop now and then."""
     return [(topic_id, i) for topic_id, indexes in by_topic(paced(partitions)) for i in indexes]
 
 
@@ -87,7 +87,8 @@ def _assign_pool(
         keep_former(member_id, quota)
     for member_id in former:
         larger_count -= keep_former(member_id, min(larger_count, 1))
-    # Shared partitions imply a quota of 1, so filling a quota never repeats a partition.
+    # If partitions have several members, the quota is 1. Filling a quota therefore never gives a
+    # member the same partition twice.
     free = (partition for partition, count in paced(capacity.items()) for _ in range(count))
     short = deque(share for share in shares.values() if len(share) < quota)
     while short:  # in turns, which spreads each topic over the members
@@ -95,7 +96,8 @@ def _assign_pool(
         share.append(next(free))
         if len(share) < quota:
             short.append(share)
-    # A free partition has fewer than `sharing` members, and at least that many candidates remain.
+    # A free partition has fewer than `members_per_partition` members, and at least that many
+    # candidates remain. So some candidate does not have the partition yet.
     candidates = [share for share in shares.values() if len(share) == quota]
     for partition in free:
         position = next(i for i, share in enumerate(candidates) if partition not in share)

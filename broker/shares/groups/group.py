@@ -1,4 +1,9 @@
-"""The state of one share group in its log, and the sessions of its members."""
+"""One share group (KIP-932) as its group coordinator keeps it: members, assignments and topics.
+
+The stored fields are rebuilt by replaying the records of __consumer_offsets. A partition can be
+assigned only after its delivery *state* was initialized at the share coordinator, which is a
+separate component. `ShareGroup.topics` tracks which partitions have such a state.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +49,9 @@ class ShareGroup(ModernGroup[StoredMember, tuple[Uuid, int], CurrentAssignment])
         self.topics: StoredTopics = {}
         # The rest is not in the log. Times are monotonic.
         self.view_version: int | None = None
-        """The version of the topics with which the hash was compared. None after a change."""
+        """The version of the cluster's topic list for which the group's metadata hash was last
+        checked. None after `topics` has changed.
+        """
         self.waiting_since_ms: int | None = None
         """Since when a subscribed partition has lacked its state. None if all have one."""
         self.work_due_ms = 0

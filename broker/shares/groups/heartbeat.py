@@ -1,10 +1,12 @@
-"""Decides ShareGroupHeartbeat, with which members join, stay and leave.
+"""Handles ShareGroupHeartbeat, with which members join a share group, stay in it and leave it.
 
-No member owns a partition, so a member receives its whole target at once. A target contains only
-partitions whose state is initialized.
+A *target* is the set of partitions that the assignor has chosen for a member. Members share
+partitions, so nothing has to be revoked first, and a member receives its whole target at once. A
+target contains only partitions whose delivery state is initialized at the share coordinator.
 
-A new group epoch is the first record of a decision. If only some batches of the decision are
-written, the next heartbeat then computes the target again.
+A *turn* is one decision of the coordinator, and collects its records and responses. A new group
+epoch is always its first record. If only some of its batches reach the log, the group epoch is
+ahead of the targets, and the next heartbeat computes them again.
 """
 
 from __future__ import annotations
@@ -86,8 +88,9 @@ def decide_heartbeat(
         )
         turn.append(group.current_record(member_id, current))
     group.sessions[member_id] = now_ms + settings.share_session_timeout_ms
-    # A client that lost a response sends its topics again, or its previous epoch.
-    is_known = (
+    # Omit the assignment only if the member is known to have it. A client that lost a response
+    # sends its topics again, or its previous epoch.
+    member_has_assignment = (
         request.topics is None
         and request.member_epoch == former.member_epoch
         and current.assigned == former.assigned
@@ -99,7 +102,7 @@ def decide_heartbeat(
         member_id,
         target_epoch,
         interval_ms,
-        None if is_known else current.assigned,
+        None if member_has_assignment else current.assigned,
         is_work_due=group.work_due_ms <= now_ms,
     )
 

@@ -1,6 +1,8 @@
-"""The kind of share groups (KIP-932), whose members consume the same partitions together.
+"""Plugs share groups (KIP-932) into the group coordinator, as one *kind* of group.
 
-An id never changes between this kind and another one. The group must be deleted first.
+A group id never changes from this kind to another, or back. The group must be deleted first. A
+*turn* is one decision of the coordinator, and collects its records and responses. A *ticket*
+identifies the request that awaits a response.
 """
 
 from __future__ import annotations

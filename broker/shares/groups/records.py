@@ -1,7 +1,9 @@
 """The records of share groups in __consumer_offsets, in Kafka's schemas with keys 10 to 15.
 
-Kafka's list of topics that are being deleted has no partitions. Such a topic is therefore also
-listed as initializing, with the partitions that may still have a state.
+One record lists the topics for which the share coordinator stores a delivery *state*: as
+initializing, initialized or deleting. In Kafka's schema, a deleting topic has no list of
+partitions, but the deletion needs one. Such a topic is therefore also listed as initializing, with
+the partitions that may still have a state.
 """
 
 from __future__ import annotations

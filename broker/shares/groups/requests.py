@@ -1,4 +1,9 @@
-"""The requests that only share groups support, and their results."""
+"""The requests to the group coordinator that only share groups support, and their results.
+
+For each partition that a share group consumes, the share coordinator stores a delivery *state*.
+States are created and deleted in three steps. A `Plan...` request returns the needed `StateWork`,
+the caller performs that work at the share coordinator, and `FinishStateWork` records it as done.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The requests of share groups that involve the share coordinator."""
+"""Serves the share group requests that need both the group coordinator and the share coordinator.
+
+The group coordinator manages the members. The share coordinator stores a delivery *state* for each
+partition that a group consumes. A *job* is a task that creates, resets or deletes a group's states.
+A *tool* is an administrative client.
+"""
 
 from __future__ import annotations
 
@@ -97,8 +102,9 @@ class Groups(Protocol):
 class ShareGroups:
     """Carries out the plans of share groups at the share coordinator.
 
-    state_plans.py decides what must be done, and this module does it. Heartbeats start the work
-    that members need, and thereby retry it. Tools retry their own requests.
+    state_plans.py decides what must be done, and this module does it. A heartbeat starts the
+    initialization of missing states, so later heartbeats retry it after a failure. A failed reset
+    or deletion is retried by the tool that requested it.
 
     All methods may raise the errors of both coordinators.
     """
@@ -108,7 +114,10 @@ class ShareGroups:
         self._states = states
         self.jobs = Jobs()
         self._closed_to_joins: set[str] = set()
-        """The groups that a tool is changing. A new member would still consume the old state."""
+        """The groups whose states a tool is changing.
+
+        Joins are refused, because a new member would consume from the old state.
+        """
 
     # ---- members
 

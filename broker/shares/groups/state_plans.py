@@ -1,10 +1,14 @@
-"""Decides which states of share partitions are created and deleted.
+"""Decides which delivery states of a share group are created and deleted.
+
+The share coordinator stores one *state* for each partition that the group consumes. This code runs
+in the group coordinator, which records a *plan* in its own log before the states change.
 
     plan (a record) ──▶ the share coordinator works ──▶ finish (a record)
 
 The plan is committed before the work begins. The group's log therefore lists every state that may
-exist, and the next coordinator repeats unfinished work. Even a repeated plan appends a record: a
-coordinator that was fenced cannot commit it, and does not act on its outdated group.
+exist, and the next coordinator repeats unfinished work. Even an unchanged plan appends a record. A
+group coordinator that has been replaced cannot commit that record, so it never starts work based on
+outdated data.
 """
 
 from __future__ import annotations
@@ -55,7 +59,10 @@ def plan_reset(
     turn: Turn[Record],
     settings: GroupSettings,
 ) -> StateWork:
-    """Plan a state for all partitions of `names`, or else the unfinished deletions."""
+    """Plan a state for all partitions of the topics `names`.
+
+    If deletions are unfinished, plan only those.
+    """
     if _deletions(group.topics):
         return plan_deletion(group, (), turn)
     topics = with_planned_topics(group.topics, names, view, settings, is_reset=True)

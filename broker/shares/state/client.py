@@ -1,4 +1,9 @@
-"""`ShareStates` for the whole cluster: routes, batches and retries operations."""
+"""Sends reads and writes of share partition state to the broker that coordinates it.
+
+A *share partition* is one partition as one share group (KIP-932) consumes it. Its state is stored
+in one partition of __share_group_state, whose leader is its *share coordinator*. This client
+implements `ShareStates`: it routes, batches and retries the operations.
+"""
 
 from __future__ import annotations
 
@@ -54,12 +59,12 @@ class _QueuedOperation(NamedTuple):
 class ShareStateClient(Submitter):
     """Sends each operation to the share coordinator of its key.
 
-    Each partition of __share_group_state has a queue with at most one request in flight. An
-    operation leaves in the next turn of the loop if its queue is idle. Otherwise it leaves with all
-    others that arrive before the response. Nothing waits for a timer, and batches grow with the
-    load.
+    Each partition of __share_group_state has a queue with at most one request in flight. If the
+    queue is idle, an operation is sent in the next iteration of the event loop. Otherwise it is
+    sent after the response, together with all operations that were queued meanwhile. Nothing waits
+    for a timer, and batches grow with the load.
 
-    `transport` reaches `ShareCoordinator.serve` of other brokers.
+    `transport` delivers requests to `ShareCoordinator.serve` on other brokers.
     """
 
     def __init__(
@@ -113,7 +118,8 @@ class ShareStateClient(Submitter):
                 if error is None:
                     backoff.reset()
                     if queue:
-                        await asyncio.sleep(0)  # a local, single replica responds without a wait
+                        # yield, because a local coordinator with one replica never suspends.
+                        await asyncio.sleep(0)
                 else:
                     await asyncio.sleep(backoff.next_seconds())
         except Exception:

@@ -4,6 +4,9 @@ A share partition is one partition as one share group consumes it. Its durable s
 offset, below which all records are finished, and batches that describe offsets from there on. An
 offset that no batch describes is available, and its delivery count is 0.
 
+The *share coordinator* stores this state. A *dead letter* reports, in another topic, a record that
+the group has given up. Two components call the share coordinator:
+
     group coordinator     initialize, read_summary, delete
     partition's leader    read once, then write
 """
@@ -36,7 +39,9 @@ class DeliveryState(IntEnum):
 
     AVAILABLE = 0
     ACQUIRED = 1
-    """A member has locked the record. This is never stored, since a lock ends with its leader."""
+    """A member has locked the record. This is never stored, because all locks end when the leader
+    changes.
+    """
     ACKNOWLEDGED = 2
     ARCHIVING = 3
     """The record waits for its dead letter to be written."""
@@ -89,11 +94,11 @@ class ShareState:
 class ShareStates(Protocol):
     """The share coordinators of the cluster, on this broker or on others.
 
-    Each method returns a future that is done once the result is committed. Requests of the same
-    turn of the loop are sent together, so use `asyncio.gather` for many keys.
+    Each method returns a future that is done once the result is committed. Requests made in the
+    same iteration of the event loop are sent together, so use `asyncio.gather` for many keys.
 
-    A future fails only with ProtocolError. COORDINATOR_NOT_AVAILABLE follows retries for a limited
-    time, and the outcome is then unknown. UNKNOWN_TOPIC_OR_PARTITION means that the topic is
+    A future fails only with ProtocolError. COORDINATOR_NOT_AVAILABLE means that the retries have
+    timed out, and the outcome is unknown. UNKNOWN_TOPIC_OR_PARTITION means that the topic is
     deleted.
     """
 

@@ -1,4 +1,10 @@
-"""All share partitions of one partition of __share_group_state, rebuilt by replaying its log."""
+"""The share coordinator's state machine for one partition of __share_group_state.
+
+A *share partition* is one partition as one share group (KIP-932) consumes it. The machine keeps the
+delivery state of each share partition that maps to this partition, and rebuilds it by replaying the
+log. A *snapshot* record has a whole state, and an *update* record has only changes. A *turn* is one
+decision of the coordinator, and collects its records and responses.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +22,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import no_pauses, paced
 
 REWRITE_COST_MAX: Final = 1_000
-"""Limit for one decision of `rewrite`. A batch costs 1."""
+"""The work limit for one call of `rewrite`. Each state batch costs 1, and each key `_KEY_COST`."""
 _KEY_COST: Final = 10
 _READ_KINDS: Final = (OperationKind.READ, OperationKind.READ_SUMMARY)
 
@@ -38,8 +44,9 @@ class ShareStateMachine:
     def execute(self, operations: Sequence[Operation], turn: Turn[Record]) -> list[Outcome]:
         """Decide the operations in order. All changes of one key become one record.
 
-        An operation that changes nothing is written too, except a summary. A coordinator that is
-        replaced without knowing it cannot commit, so it never confirms an outdated state.
+        Every successful operation except READ_SUMMARY appends a record, even if it changes nothing.
+        A coordinator that was replaced without knowing it cannot commit that record, so it never
+        responds with an outdated state.
         """
         changed: dict[ShareKey, ShareState | None] = {}
         written: dict[ShareKey, list[StateBatch]] = {}
@@ -72,9 +79,10 @@ class ShareStateMachine:
         return outcomes
 
     def rewrite(self, keys: list[ShareKey], turn: Turn[Record]) -> None:
-        """Remove some of `keys`, and make all earlier records of them outdated.
+        """Pop keys from `keys` until the cost limit is reached, and append a record that supersedes
+        all earlier records of each.
 
-        Each gets a snapshot, or a tombstone if its topic is deleted.
+        That record is a snapshot, or a tombstone if the key's topic is deleted.
         """
         cost = 0
         while keys and cost < REWRITE_COST_MAX:
@@ -123,7 +131,8 @@ class ShareStateMachine:
         key = record.key
         match record:
             case Update():
-                # If its snapshot is pruned, a later snapshot or tombstone follows in the log.
+                # Ignore an update whose snapshot was already deleted from the log. A later snapshot
+                # or tombstone of the key follows.
                 if (state := self.states.get(key)) is not None:
                     self.states[key] = merge(state, record.start_offset, record.batches)
                     self._update_counts[key] += 1

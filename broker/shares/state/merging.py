@@ -1,10 +1,12 @@
-"""Merges a write into the state of a share partition. Pure.
+"""Merges a write into the stored delivery state of a share partition. The module does no I/O.
 
-The start offset, and the state and the delivery count of each offset, become the maximum of both
-sides. The order of writes and their repetition therefore do not change the result.
+A *share partition* is one partition as one share group (KIP-932) consumes it. The start offset, and
+the state and the delivery count of each offset, become the maximum of the stored and the written
+value. The order of writes and their repetition therefore do not change the result.
 
-Kafka keeps the side with the higher count. The results differ only if a finished record is written
-as available with a higher count, after a write whose response was lost. Here it stays finished.
+Kafka instead keeps whichever entry has the higher delivery count. The results differ in one case: a
+record was stored as finished, the response was lost, and the record is then written as available
+with a higher count. Here the record stays finished.
 """
 
 from __future__ import annotations

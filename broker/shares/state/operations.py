@@ -1,4 +1,8 @@
-"""The five operations of `ShareStates` as values, and their limits."""
+"""The five operations of the share coordinator as values that can be queued and sent.
+
+A *share partition* is one partition as one share group (KIP-932) consumes it. The share coordinator
+stores its delivery state. `ShareStates` in interfaces.py describes what each operation does.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +18,8 @@ from ottla.core.errors import ProtocolError
 OPERATIONS_MAX: Final = 200
 """The most operations in one request to a coordinator, which decides them in one step."""
 BATCHES_MAX: Final = 40_000
-"""The most state batches of one share partition. Its leader has fewer records in flight, and a
-snapshot fits in 1 MB.
+"""The most state batches of one share partition. A leader never has this many records in flight,
+and a snapshot with this many batches still fits in 1 MB.
 """
 _INT16_MAX: Final = 32_767
 

@@ -1,4 +1,8 @@
-"""Deletes the outdated records of a partition of __share_group_state."""
+"""Deletes the outdated records of a partition of __share_group_state.
+
+That topic stores the delivery state of each *share partition*, which is one partition as one share
+group consumes it. A *snapshot* record has a whole state, and an *update* record has only changes.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,8 @@ async def prune(
 ) -> None:
     """Delete the records that later snapshots replace.
 
-    Compaction cannot do this, because all updates of a share partition have the same key. Instead:
+    Compaction cannot do this. All updates of a share partition have the same key, so it would keep
+    only the last one, although each is needed. Instead:
 
     1. Note the log end offset.
     2. Write a snapshot of each share partition, a part at a time, and wait until they are

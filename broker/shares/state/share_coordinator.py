@@ -1,4 +1,9 @@
-"""The share coordinator of one broker: the partitions of __share_group_state that it leads."""
+"""The share coordinator of one broker: the partitions of __share_group_state that it leads.
+
+A *share partition* is one partition as one share group (KIP-932) consumes it. The share coordinator
+stores its delivery state in that topic, and serves the reads and writes of that state. To *prune* a
+log is to write fresh snapshots of all states, and delete the records before them.
+"""
 
 from __future__ import annotations
 
@@ -67,7 +72,8 @@ class StateTopic(InternalTopic):
     async def ensure(self) -> TopicMetadata:
         """Return the topic, and create it if it does not exist.
 
-        Raises UNSUPPORTED_VERSION below level 26, and the errors of `InternalTopic.ensure`.
+        Raises UNSUPPORTED_VERSION below `metadata.version` 26, and the errors of
+        `InternalTopic.ensure`.
         """
         state = self._metadata.state
         if not is_internal_topic(state, self.name):
@@ -154,8 +160,10 @@ class ShareCoordinator:
         """
         topic = self.topic.metadata
         known = None if topic is None else self._metadata.state.partition(topic.topic_id, index)
-        # Thus every stored key's topic was created before the next leader's election. If that
-        # leader does not know a topic, the topic is deleted; its metadata cannot merely lag.
+        # Accept writes only while this broker's metadata shows its own leader epoch. Every stored
+        # key then refers to a topic that was created before the next leader's election. If the next
+        # leader does not know such a topic, the topic was deleted, and it may safely drop the
+        # state.
         if known is None or known.leader_epoch != self.runtime.leader_epoch(index):
             raise ProtocolError(
                 ErrorCode.NOT_COORDINATOR, f"the broker does not lead {SHARE_STATE_TOPIC}-{index}"
@@ -169,7 +177,8 @@ class ShareCoordinator:
     async def serve(self, request: bytes) -> bytes:
         """Execute the encoded operations of another broker, and return the encoded outcomes."""
         index, operations, coordinator_epoch = wire.decode_request(request)
-        # A delayed request must not follow those that another coordinator has served meanwhile.
+        # Reject a request that was sent to an earlier leader epoch. It may be delayed, and must not
+        # be applied after newer requests that another coordinator has served.
         if coordinator_epoch not in (None, self.runtime.leader_epoch(index)):
             raise ProtocolError(
                 ErrorCode.NOT_COORDINATOR,
@@ -193,7 +202,7 @@ class ShareCoordinator:
                         self._pruning.add(index)
                         tasks.create_task(self._prune(index, is_due=is_due))
                     if is_due:
-                        await asyncio.sleep(0)  # the check read all keys
+                        await asyncio.sleep(0)  # yield, because the check has read all keys
 
     def _needs_pruning(self, index: int, *, is_due: bool) -> bool:
         machine = self.runtime.machine_at(index)
@@ -211,7 +220,8 @@ class ShareCoordinator:
 
     async def _prune(self, index: int, *, is_due: bool) -> None:
         try:
-            # The first check may have met a step that is appended, and not yet replayed.
+            # Check again as a coordinator decision. The first check may have counted records that
+            # were appended but not yet replayed.
             if await self.runtime.submit(
                 index,
                 lambda _, ticket, turn: turn.respond(

@@ -1,4 +1,9 @@
-"""Applies an operation to the state of one share partition, and fences stale writers. Pure."""
+"""Applies an operation to the stored state of one share partition, and fences stale writers.
+
+A *share partition* is one partition as one share group (KIP-932) consumes it. Its *state epoch*
+rises when the state is reset. The state also stores the *leader epoch* of the last partition leader
+that read it. A write must match both. The module does no I/O.
+"""
 
 from __future__ import annotations
 

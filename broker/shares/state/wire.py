@@ -1,4 +1,8 @@
-"""Operations and their outcomes as messages between brokers (proto/shares.proto)."""
+"""Encodes requests to another broker's share coordinator, and the responses (proto/shares.proto).
+
+A request has several operations on the delivery state of share groups (operations.py). The response
+has one *outcome* for each: a state, an error, or nothing.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,9 @@
-"""The dead letter topic of a group: finds, checks and creates it, and appends to its partitions.
+"""Finds, checks and creates a share group's dead letter topic, and appends to its partitions.
 
-A broker writes dead letters without the rights of any client. The prefix and the topic's own
-setting keep a user who may configure a group from writing to arbitrary topics.
+A *dead letter* is a record that reports a record which the group has rejected or failed to process
+(KIP-1191). The broker writes dead letters itself, so no client's ACLs are checked. A user who may
+configure a group could thus write to any topic. To prevent that, the topic's name must have a
+configured prefix, and the topic must enable dead letters in its own settings.
 """
 
 from __future__ import annotations
@@ -23,8 +25,8 @@ from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.record.batch import shift_timestamps
 
 COMMIT_SECONDS_MAX: Final = 45.0
-"""How long an append waits for its commit. It is longer than a stalled follower stays in the ISR by
-default, because a retry makes duplicates.
+"""How long an append waits for its commit. A retry would create duplicates. The wait is therefore
+longer than the default time after which a stalled follower leaves the ISR.
 """
 
 
@@ -112,7 +114,8 @@ async def append_dead_letters(
     except ProtocolError as error:
         if error.code is not ErrorCode.INVALID_TIMESTAMP:
             raise
-        # The sender's clock differs from this one. After a refusal it would skip the letters.
+        # The sending broker's clock differs from this broker's. If the batch were rejected, the
+        # sender would drop the dead letters, so the timestamps are corrected here.
         shift_timestamps(records, timestamp_ms)
         appended = partition.append(records, acks=ACKS_ALL)
     try:

@@ -1,4 +1,9 @@
-"""Dead letters as records with Kafka's headers. Pure."""
+"""Builds the record batches for a share group's dead letter topic (KIP-1191).
+
+A *letter* reports one record that the group has rejected or failed to process. Its headers are
+Kafka's, and identify the original record. The original key and value are included if the group is
+configured to copy them. The module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +67,8 @@ def _with_records(
             done += 1
         found: dict[int, Record | None] = {letter.offset: None for letter in letters[begin:done]}
         if found and not header.is_control:
-            with suppress(DecodeError):  # workers may have rejected the batch for this reason
+            # Consumers may have rejected the batch because it is undecodable.
+            with suppress(DecodeError):
                 for record in iter_records(source, position, header):
                     if record.offset in found:
                         found[record.offset] = record

@@ -1,4 +1,9 @@
-"""Implements `DeadLetters` at the leader of share partitions."""
+"""Writes the dead letters of the share partitions that this broker leads (KIP-1191).
+
+A *share partition* is one partition as one share group (KIP-932) consumes it. If the group rejects
+a record or exceeds its delivery limit, a *dead letter* (or *letter*) is written to the group's dead
+letter topic. A letter identifies the record, and may contain a *copy* of its key and value.
+"""
 
 from __future__ import annotations
 
@@ -64,18 +69,19 @@ class _PendingRange:
 
 
 class DeadLetterWriter:
-    """Writes the records that a group has given up to its dead letter topic.
+    """Writes dead letters in batches, and retries them. It implements `DeadLetters`.
 
-    Each share partition has a queue of ranges of offsets, which its limit of records in flight
-    bounds. Records are read from the log for each attempt, so a queue that waits holds none of
-    them.
+    Each share partition has a queue of offset ranges. The group's limit on records in flight bounds
+    this queue. Each attempt reads the records from the log again, so a waiting queue keeps no
+    records in memory. Failures are handled as follows:
 
         the topic is unavailable        retry until the caller cancels
-        a record is damaged             the same; once it is given up, its letter has no copy
+        a record is damaged             retry too; if the log drops it, its letter has no copy
         the topic refuses the batch     halve it; send one letter without its copy; then skip it
         the settings forbid the topic   skip the letters, as Kafka does, so that the group continues
 
-    `transport` reaches `serve` of other brokers. `settings` may be replaced.
+    `transport` delivers requests to `serve` on other brokers. `settings` may be replaced at run
+    time.
     """
 
     def __init__(
@@ -248,7 +254,9 @@ class DeadLetterWriter:
 
 
 def _first_letters(queue: deque[_PendingRange], count_max: int) -> list[Letter]:
-    """Return the letters at the head of the queue, as far as their offsets increase."""
+    """Return the letters at the front of the queue, up to the first one whose offset does not
+    increase.
+    """
     while queue and queue[0].finished.cancelled():
         queue.popleft()
     letters: list[Letter] = []
@@ -263,7 +271,9 @@ def _first_letters(queue: deque[_PendingRange], count_max: int) -> list[Letter]:
 
 
 def _remove_letters(queue: deque[_PendingRange], count: int) -> None:
-    """Remove `count` letters from the head of the queue, and finish the calls that have no more."""
+    """Remove `count` letters from the front of the queue, and complete each `write` call that has
+    no letters left.
+    """
     while queue and count >= len(queue[0].offsets):
         waiting = queue.popleft()
         count -= len(waiting.offsets)
