@@ -1,4 +1,4 @@
-"""Decides which node a caller may act as.
+"""Checks that the caller of an internal gRPC call is the node that it claims to be.
 
 With TLS between nodes, a certificate of the cluster's authority proves that the caller belongs to
 the cluster. The DNS name ``node-ID`` in it proves which node the caller is. `ottla certs` writes
@@ -21,7 +21,11 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 _NODE_NAME: Final = re.compile(r"node-\d+")
 NODE_NAMES_FEATURE: Final = "ottla.node.names"
-"""Marks a cluster that was created at level 27 or later. Clients neither see nor change it."""
+"""A feature flag of clusters that were created at `metadata.version` 27 or later.
+
+Such clusters require node names in certificates by default. Clients neither see nor change the
+flag.
+"""
 NO_NODE_NAME_FAULT: Final = (
     "its certificate contains no DNS name node-ID, such as node-1 for node.id=1; add the name, or "
     "set internal.ssl.node.name.required=false on all nodes"
@@ -77,7 +81,7 @@ def certificate_fault(names: Collection[str], node_id: int, *, name_required: bo
 
 
 def check_sender(command: pb.Command, caller: Caller) -> None:
-    """Raise ProtocolError if the command comes from another broker than the one that it names.
+    """Raise ProtocolError if the command is about one broker but was sent by another node.
 
     For a registration, the code is INVALID_REGISTRATION, so that the broker stops and reports the
     reason. For any other command, it is CLUSTER_AUTHORIZATION_FAILED.

@@ -38,13 +38,17 @@ two.
 CALL_SECONDS_MAX: Final = 15.0
 """How long a call with one request and one response may take on a channel that was replaced."""
 PADDING: Final = bytes(9 * 1024)
-"""Fills the response that precedes a session or a replication stream. It exceeds a jumbo frame, and
-fits into TCP's initial window. A path that loses only large packets (an MTU black hole) therefore
-fails like a closed port. Otherwise each new connection would work until it carries data."""
+"""Fills the response that precedes a session or a replication stream. The padding is larger than a
+jumbo frame, and fits into TCP's initial window. A path that loses only large packets (an MTU black
+hole) therefore fails like a closed port. Otherwise each new connection would work until it carries
+data.
+"""
 HEARTBEAT_PADDING: Final = bytes(1500)
 """Makes a broker's periodic heartbeat exceed an Ethernet frame. If a path begins to lose large
-packets, all sessions on it then end together. Otherwise each would last until it carries a large
-change, and the controller would fence the first broker instead of handing over."""
+packets, all sessions on it then end together. The active controller sees that it has lost most
+brokers, and resigns in favor of another controller. Without the padding, each session would fail
+only when it carries a large change, and the brokers would be fenced one by one.
+"""
 
 _PING_TIMEOUTS: Final = ("grpc.http2.ping_timeout_ms", "grpc.keepalive_timeout_ms")
 _BOTH_ENDS: Final = (
@@ -57,8 +61,9 @@ _BOTH_ENDS: Final = (
     # Pings continue while there is nothing else to send. By default they stop after two.
     ("grpc.http2.max_pings_without_data", 0),
     # No pings that measure the bandwidth. Their responses wait behind bulk data, so a slow
-    # connection would look like a silent one. Without this measurement, a peer may send this many
-    # bytes of a call ahead. The response to a ping can wait behind all of them.
+    # connection would look like a silent one. Without this measurement the flow-control window is
+    # fixed: a peer may send `lookahead_bytes` of a call before they are read. The response to a
+    # ping can wait behind all of them.
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", 512 * 1024),
     ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
@@ -78,7 +83,7 @@ CHANNEL_OPTIONS: Final = (
     # How soon a name may be looked up again, and how long that may take; by default 30 s and 2 min.
     ("grpc.dns_min_time_between_resolutions_ms", 1_000),
     ("grpc.dns_ares_query_timeout", CONNECT_MS_MAX),
-    # The channel has its own connection and pauses, which no other channel of this process extends.
+    # Do not share the connection and its reconnect back-off with other channels of this process.
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.enable_retries", 0),
 )
@@ -103,7 +108,8 @@ responds to pings without counting them."""
 def channel_options(ping_ms_max: int = PING_MS_MAX) -> list[tuple[str, object]]:
     """Return the options of a new channel.
 
-    They cannot change later, so a long-distance link gets the longest time-out.
+    The options of an open channel cannot be changed. So if any other node is far away
+    (distance.py), the channel gets the longest ping time-out from the start.
     """
     ping_ms = max(ping_ms_max, distance.SILENCE_MS_MAX if distance.has_distant_peer() else 0)
     return [(name, ping_ms if name in _PING_TIMEOUTS else value) for name, value in CHANNEL_OPTIONS]

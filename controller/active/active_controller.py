@@ -1,4 +1,8 @@
-"""The tasks that the active controller starts by itself.
+"""The tasks that the active controller starts by itself: fencing, unfencing and leader balancing.
+
+The controllers form a Raft quorum. Each controller runs a *voter*, its member of that quorum, and
+the leader of the quorum becomes the active controller. A *session* is a broker's gRPC stream to the
+active controller. A broker's *lease* is the time for which it counts as alive after a heartbeat.
 
 A new active controller first commits a command with the Raft term as its controller epoch. Before
 this command is applied, the controller decides nothing. It then gives every live broker a fresh
@@ -16,6 +20,10 @@ lease and dials it (SAFETY.md, rule 12). From then on it reacts to these events:
 
 Each reaction is a command. A command about a broker takes effect only if the broker epoch is still
 the same when it is applied.
+
+A *confirmation* is a short guarantee to a broker that no other broker leads its partitions. If a
+change moves a leadership away from a confirmed broker (a *handover*), the brokers receive the
+change only after that confirmation has ended (confirmations.py).
 """
 
 from __future__ import annotations
@@ -63,13 +71,18 @@ STALL_MS: Final = 4 * TICK_MS
 PROPOSAL_TIMEOUT_MS: Final = 5_000
 RETRY_MS: Final = 50
 RESIGN_TIMEOUT_MS: Final = 1_000
-"""How long fencing waits for a successor to take over. A long-distance link extends the time."""
+"""How long the controller postpones fencing while it waits for a successor to take over.
+
+The wait is longer if the round trips to other nodes are long (distance.py).
+"""
 
 
 class ActiveController:
-    """The active controller.
+    """The duties of the active controller. Every controller has one instance, which acts only while
+    its node leads the quorum.
 
-    `controller_epoch` is None while this node is not the active controller."""
+    `controller_epoch` is None while this node is not the active controller.
+    """
 
     def __init__(
         self,
@@ -85,8 +98,9 @@ class ActiveController:
     ) -> None:
         """Create the controller, which is not active yet.
 
-        `voter_levels` returns the highest level of each voter, or None for a voter that has not
-        called. If this node creates the cluster, the cluster begins with `first_users`.
+        `voter_levels` returns the highest `metadata.version` that each voter supports, or None for
+        a voter that has not contacted this node. If this node creates the cluster, the cluster
+        begins with `first_users`.
         """
         self.controller_epoch: int | None = None
         self.changed = Signal()
@@ -170,7 +184,7 @@ class ActiveController:
     # ---- activation and resignation
 
     def set_stuck(self, is_stuck: bool) -> None:
-        """Record whether this node's voter is stuck.
+        """Record whether this node's voter is stuck: its thread or its disk makes no progress.
 
         While the voter is stuck, this node is not the active controller, whatever the voter
         reported last (SAFETY.md, rule 25).
@@ -247,7 +261,9 @@ class ActiveController:
         return min([Level.LATEST, *known])
 
     def _cannot_store_first_users(self) -> bool:
-        """Return whether an old voter keeps a new cluster from storing its first users."""
+        """Return whether a new cluster must be created with users, but a voter runs a release that
+        cannot store them.
+        """
         return (
             bool(self._first_users)
             and not self._image.state.cluster_id
@@ -267,7 +283,10 @@ class ActiveController:
         self._succession.restart()
         was_asked = self._voter is not None and self._voter.was_asked_to_lead(term)
         for broker in self._image.state.brokers.values():
-            # After a handover, a firewall may be what refuses the port of a confirmed broker.
+            # If the previous controller asked this one to take over, a firewall may separate the
+            # nodes. A refused connection then does not prove that a broker is dead, and the broker
+            # may still be confirmed. So the broker is dialed only after its confirmation has
+            # expired.
             may_be_confirmed = was_asked and not broker.in_controlled_shutdown
             if broker.fenced:
                 self._unfence_offsets[broker.broker_id] = self._image.offset
@@ -287,17 +306,21 @@ class ActiveController:
     # ---- pings
 
     def _ping(self, broker_id: int, now_ms: int) -> None:
-        """Ping a broker over its session. Without a session, only heartbeats decide."""
+        """Ping a broker over its session.
+
+        A broker without a session is not pinged, so only missing heartbeats can end its lease.
+        """
         session = self._sessions.get(broker_id)
         if session is not None and session.connection is not None:
             self._leases.ping(broker_id, now_ms)
             session.connection.ping(partial(self._on_pong, broker_id, session.broker_epoch))
 
     async def _ping_by_dialing(self, broker: BrokerRegistration) -> None:
-        """Ping the broker in the process of the previous active controller.
+        """Ping the broker that shares a process with the previous active controller, by connecting
+        to its port.
 
-        The quorum has probably replaced that process because it is silent. In that case the broker
-        will not begin a session.
+        The quorum has probably elected a new leader because that process is silent. In that case
+        the broker will not begin a session, so it cannot be pinged over one.
         """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(TIMEOUT_LEASES_MAX * self._settings.lease_ms / 1000):
@@ -331,8 +354,8 @@ class ActiveController:
             self._spawn(self._propose_for_broker(broker.broker_id, command, "is ready: unfence it"))
 
     def on_session_lost(self, session: BrokerSession) -> None:
-        """Handle the reset of a broker's newest stream: dial the broker, and fence it if it
-        refuses.
+        """Handle the reset of a broker's newest stream: dial the broker, and fence it if its port
+        refuses the connection.
         """
         broker = self._image.state.brokers.get(session.broker_id)
         if broker is not None and broker.broker_epoch == session.broker_epoch:
@@ -374,6 +397,9 @@ class ActiveController:
     # ---- proposals
 
     async def _fence_if_refused(self, broker: BrokerRegistration, pauses: tuple[int, ...]) -> None:
+        """Dial the broker after each of the `pauses` (in ms), and fence it as soon as its port
+        refuses a connection.
+        """
         for pause_ms in pauses:
             await asyncio.sleep(pause_ms / 1000)
             if self._needs_no_dial(broker):
@@ -386,7 +412,8 @@ class ActiveController:
     async def _is_dead(self, broker: BrokerRegistration) -> bool:
         """Dial the broker, and return whether it refuses the connection.
 
-        No handover waits for a broker that refuses.
+        If the broker refuses and has no session, its confirmation is dropped, so that moving its
+        leaderships does not wait for the confirmation to expire.
         """
         is_dead = await self._refuses(broker.internal_host, broker.internal_port)
         if is_dead and self._sessions.get(broker.broker_id) is None:
@@ -413,8 +440,10 @@ class ActiveController:
         await self._propose_for_broker(broker_id, command, f"{reason}: fence it")
 
     async def _propose_for_broker(self, broker_id: int, command: pb.Command, why: str) -> None:
-        """Propose a command once. If that fails, the next event that requires the command retries
-        it.
+        """Propose a command about a broker, unless another command about it is being proposed.
+
+        A failed proposal is not retried here: the next tick or heartbeat that calls for the command
+        proposes it again.
         """
         if self.controller_epoch is None or broker_id in self._brokers_in_proposal:
             return
@@ -466,7 +495,9 @@ class ActiveController:
     def _maybe_resign(
         self, searching: frozenset[int], now_ms: int, *, is_fencing_due: bool
     ) -> None:
-        """Hand over if most brokers reach only another voter (succession.py)."""
+        """Resign in favor of another voter if most brokers can reach only that voter
+        (succession.py).
+        """
         if self._voter is None or self._is_resigning:
             return
         if not (reports := self._voter.brokers_searching_at_followers()):
@@ -525,10 +556,12 @@ class ActiveController:
                 await self._propose(command)
 
     def _find_imbalanced_partitions(self) -> Steps[tuple[list[pb.PartitionName], bool]]:
-        """Return partitions that can return to their preferred leader, and whether any cannot.
+        """Return the partitions whose leadership can return to the preferred leader, and whether
+        any other partition is blocked from returning.
 
-        A partition stays with a leader that cannot follow the preferred one. Otherwise the
-        preferred leader would lose that follower and resign, again and again.
+        A partition is blocked if its current leader has reported that it cannot reach the preferred
+        leader. After an election, the preferred leader would lose that broker as a follower and
+        resign, and the leadership would move back and forth.
         """
         demoted = demoted_brokers(self._image.state)
         topics = [*self._image.state.topics.values()]

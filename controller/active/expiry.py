@@ -1,7 +1,8 @@
 """Removes deleted topics and delegation tokens from the metadata when their time is over.
 
-The active controller decides this by the cluster's time. Brokers keep the folders until the
-metadata says that the topic is purged.
+The active controller compares the deadlines with the cluster's time, which the controllers derive
+from their wall clocks (timekeeper.py). A deleted topic can be undeleted until it is *purged*.
+Brokers keep its folders until the metadata says that the topic is purged.
 """
 
 from __future__ import annotations

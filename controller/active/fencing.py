@@ -19,12 +19,18 @@ ResponseProbe: TypeAlias = Callable[[str, int], Coroutine[object, object, bool]]
 """A function that returns whether a running process serves (host, port)."""
 
 REDIAL_PAUSES_MS: Final = (0, 20, 80, 200, 400)
-"""The pause before each attempt. A process that dies may accept connections for a moment after its
-stream has ended."""
+"""The pause before each attempt to dial a broker whose session was reset.
+
+There are several attempts, because a dying process may accept connections for a moment after its
+stream has ended.
+"""
 
 
 def make_refusal_probe(timeout_ms: int) -> RefusalProbe:
-    """Return a function that dials for at most `timeout_ms`."""
+    """Return a function that reports whether (host, port) refuses a connection.
+
+    It waits at most `timeout_ms`, and a time-out does not count as a refusal.
+    """
 
     async def dial(host: str, port: int) -> bool:
         try:

@@ -1,6 +1,8 @@
 """Decides which brokers have failed silently. Pure: callers pass in `now_ms`.
 
-A broker shows two signs of life, and its lease expires if either is missing:
+A *lease* is the time for which the active controller treats a broker as alive. When the lease
+expires, the controller fences the broker. A broker sends two signs of life, and its lease expires
+if either is missing:
 
     heartbeats           come from its event loop    missing for `lease_ms`: the broker is stuck
     responses to pings   come from gRPC's threads    missing for `ping_ms`: its machine is silent
@@ -8,13 +10,13 @@ A broker shows two signs of life, and its lease expires if either is missing:
 A broker with a busy event loop still responds to pings. `ping_ms` can therefore be much shorter
 than `lease_ms`.
 
-Both times grow with the usual delay of the broker and of this process (timeouts.py), up to
-TIMEOUT_LEASES_MAX leases. Time in which this process itself was paused does not count, because
-messages from that time may still be unread in its sockets.
+Both time-outs grow if the broker or this process has recently been slow (timeouts.py), up to
+TIMEOUT_LEASES_MAX times `lease_ms`. Time in which this process itself was paused does not count,
+because messages from that time may still be unread in its sockets.
 
-If all brokers fall silent together, the fault is probably on the controller's side.
-Fencing would shrink every ISR to one member, and no broker could take over. So no lease expires for
-up to TIMEOUT_LEASES_MAX leases, and all leases restart when the first broker is heard again.
+If all brokers fall silent together, the fault is probably on the controller's side. Fencing would
+shrink every ISR to one member, and no broker could take over. So no lease expires for up to
+TIMEOUT_LEASES_MAX times `lease_ms`, and all leases restart when the first broker is heard again.
 """
 
 from __future__ import annotations
@@ -70,10 +72,11 @@ class Leases:
         """
         self._own_delay = UsualDelay()
         self._safe_until_ms = 0
-        """No lease expires before this time."""
+        """No lease can expire before this time, so `expired` skips its scan until then."""
         self._all_silent_until_ms: int | None = None
-        """When leases may expire although all brokers are silent. It is set from the moment at
-        which all brokers are silent until a broker is heard.
+        """While all brokers are silent, the time until which fencing is postponed.
+
+        It is reset to None when any broker is heard again.
         """
 
     def renew(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
@@ -103,7 +106,11 @@ class Leases:
         self._all_silent_until_ms = None
 
     def _end_all_silent(self, now_ms: int) -> None:
-        """Restart all leases. Brokers reconnect at different times, so none is pinged at first."""
+        """Restart all leases if all brokers were silent and one has just been heard.
+
+        The other brokers may need longer to reconnect, so no broker is pinged for the duration of
+        one lease.
+        """
         if self._all_silent_until_ms is None:
             return
         self._all_silent_until_ms = None
@@ -168,8 +175,9 @@ class Leases:
     def note_own_delay(self, delay_ms: int, now_ms: int) -> None:
         """Record that this process was `delay_ms` late.
 
-        Brokers often share its machine or its load, so they may be late too. A short delay extends
-        no time-out.
+        Brokers often share the controller's machine or its load, so they may be late too, and their
+        time-outs grow. A delay is ignored if it is too short to extend a time-out, or at least as
+        long as a lease.
         """
         if min(self._ping_ms, self._lease_ms) / DELAY_MARGIN_FACTOR < delay_ms < self._lease_ms:
             self._own_delay.note(delay_ms, now_ms)
@@ -182,8 +190,8 @@ class Leases:
                 lease.pinged_at_ms = min(lease.pinged_at_ms + by_ms, now_ms)
 
     def expired(self, now_ms: int, silence_ms_min: int = 0) -> list[tuple[int, int, ExpiryReason]]:
-        """Return (broker id, broker epoch, reason) for each expired lease. Only `end` removes a
-        lease.
+        """Return (broker id, broker epoch, reason) for each expired lease. An expired lease is
+        returned again on later calls, until `end` removes it.
 
         No lease expires within `silence_ms_min` of its last heartbeat (distance.py).
         """
@@ -204,8 +212,8 @@ class Leases:
         return [] if found and self._suspects_own_isolation(now_ms) else found
 
     def _suspects_own_isolation(self, now_ms: int) -> bool:
-        """Return whether to postpone fencing, because all of two or more brokers are silent and
-        this controller may be the one that is cut off.
+        """Return whether to postpone fencing, because this controller may be the node that is cut
+        off. That is assumed if there are at least two brokers and all are silent.
         """
         if self._all_silent_until_ms is None:
             if len(self._leases) < 2 or any(self.is_heard(key, now_ms) for key in self._leases):

@@ -1,7 +1,10 @@
 """Decides which registrations the active controller refuses before it proposes them. Pure.
 
 Only the active controller knows whether a broker is alive, so these checks are not part of the
-decision in the metadata log. They therefore apply at every level of metadata.version.
+decision in the metadata log. They therefore apply at every `metadata.version`.
+
+An *incarnation* is one run of a broker's process. A *session* is its stream to the active
+controller. Numbered rules refer to tests/SAFETY.md.
 """
 
 from __future__ import annotations
@@ -28,7 +31,7 @@ for a moment, until its previous process is fenced.
 """
 REPORTED_FOR_MS: Final = 60_000
 NO_SESSION_SUFFIX: Final = ", unless the first has ended and its lease has not"
-"""Ends the refusal's message if the registered broker has no session, and so may be dead."""
+"""The suffix of the error message if the registered broker has no session, and so may be dead."""
 UNKNOWN_QUORUM_STEPS: Final = (
     manual_step(Action.MOUNT_DISK, "start the controllers with their old metadata folders"),
     *recovery_steps(None, "if those are lost"),
@@ -39,9 +42,9 @@ UNKNOWN_QUORUM_STEPS: Final = (
 
 
 def check_level(state: ClusterState, software: Software) -> None:
-    """Raise INVALID_REGISTRATION if the broker cannot run at the finalized level.
+    """Raise INVALID_REGISTRATION if the broker cannot run at the cluster's `metadata.version`.
 
-    A broker of any release then stops and reports this message as its own.
+    A broker of any release then stops and prints the message of this error.
     """
     fault = software.level_support_fault(finalized_level(state))
     if fault is not None:
@@ -125,7 +128,10 @@ def check_no_metadata_lost(
 
 
 def problem_of(refusal: ProtocolError) -> Problem | None:
-    """Return the problem that caused an error of this module, or None for other errors."""
+    """Return the problem to report in the cluster's status for a refusal that this module raised.
+
+    Returns None if the error code has no such problem.
+    """
     cause = refusal.message or ""
     match refusal.code:
         case ErrorCode.DUPLICATE_BROKER_REGISTRATION:

@@ -1,4 +1,11 @@
-"""Reads and writes the gRPC streams of the brokers' sessions (sessions.py)."""
+"""Reads and writes the gRPC streams of the brokers' sessions (sessions.py).
+
+A *session* is one broker's stream to the active controller. The broker sends heartbeats on it, and
+receives metadata changes and confirmations. A *confirmation* guarantees for a short time that no
+other broker leads the broker's partitions. A *handover* is a change that moves a leadership away
+from a confirmed broker; it holds back the metadata until that confirmation has ended
+(confirmations.py).
+"""
 
 from __future__ import annotations
 
@@ -66,7 +73,9 @@ class SessionStreams:
     async def wait_applied(self, offset: int, timeout_ms: int) -> None:
         """Wait until every live broker has applied everything up to `offset`, or the time is up.
 
-        Any other broker could contradict the change for as long as it is confirmed.
+        A broker that is fenced or has no session may still serve clients from old metadata while
+        its confirmation lasts. The wait therefore also covers such a broker, until its confirmation
+        expires.
         """
         confirmations = self._active.confirmations
         until_ms = {
@@ -89,7 +98,7 @@ class SessionStreams:
                     await _wait_or_recheck(self._sessions.changed)
 
     def unconfirmed_broker_ids(self, offset: int) -> list[int]:
-        """Return the brokers that may lack `offset`.
+        """Return the brokers that may not have applied the metadata up to `offset`.
 
         A broker without a session is among them, because it may still serve its clients.
         """
@@ -168,7 +177,8 @@ class SessionStreams:
             if controller_epoch is None or session.ended is not None:
                 continue
             try:
-                check_level(self._image.state, session.software)  # the level may have risen since
+                # `metadata.version` may have been raised since the session began.
+                check_level(self._image.state, session.software)
             except ProtocolError as error:
                 session.end(error)
                 continue
@@ -189,7 +199,9 @@ class SessionStreams:
         await context.write(self._refusal(session.ended))
 
     def _confirm(self, session: BrokerSession, controller_epoch: int) -> pb.Confirmation | None:
-        now_ms = self._clock.now_ms()  # first, so that a pause makes the contact seem older
+        # Read the time first. If the process pauses before the next line, the contact with the
+        # majority then seems older than it is, which is safe.
+        now_ms = self._clock.now_ms()
         silence_ms = self._log.majority_silence_ms(controller_epoch)
         if silence_ms is None:
             return None

@@ -1,10 +1,14 @@
 """The streams that send the metadata to brokers. Brokers report how far they have applied it.
 
-One session is one stream of one incarnation of a broker. The controller sends changes from the
-history of the image. A broker that has no metadata, or needs older changes, gets a snapshot in
-chunks. If a broker is ahead, it waits for this controller and never receives older metadata
-(SAFETY.md, rule 13). The controller responds to each message with at least one message, so that the
-broker notices a silent controller.
+A *session* is one stream between a broker's process and the active controller. The controller sends
+the recent changes that its copy of the metadata (the *image*) retains. A broker that has no
+metadata, or needs older changes, gets a snapshot in chunks. If a broker is ahead, it waits for this
+controller and never receives older metadata (SAFETY.md, rule 13). The controller responds to each
+message with at least one message, so that the broker notices a silent controller.
+
+A *confirmation* is the controller's short guarantee that no other broker leads this broker's
+partitions. A *handover* is a change that moves a leadership away from a confirmed broker
+(confirmations.py).
 """
 
 from __future__ import annotations
@@ -21,6 +25,7 @@ from controller.image import MetadataImage, Signal, chunks_of
 from ottla.core.errors import ProtocolError
 
 UNANNOUNCED_BYTES_MAX: Final = 4 * 1024
+"""A larger message is preceded by an empty one: see `_with_empty_lead_in`."""
 UNCONFIRMED_HEARTBEATS_MAX: Final = 64
 
 
@@ -50,7 +55,8 @@ class BrokerSession:
         self.is_full = False
         """Whether the broker has reported that no log directory can store records."""
         self.unreachable_broker_ids: frozenset[int] = frozenset()
-        """The brokers that this one cannot follow."""
+        """The brokers from which this broker cannot replicate, because they do not respond to it.
+        """
         self.heard_ms = 0
         """When the last message of the broker arrived."""
         self.software = FIRST_RELEASE
@@ -70,7 +76,7 @@ class BrokerSession:
         self._owes_response = True
 
     def heard(self, request: pb.SessionRequest, now_ms: int) -> None:
-        """Process one message of the broker."""
+        """Record what the broker reports in a heartbeat, and wake the stream's writer to respond."""
         self.heard_ms = now_ms
         self.applied_offset = max(self.applied_offset, request.applied_offset)
         self.known_offset = max(self.known_offset, self.applied_offset, request.handover_offset)
@@ -92,8 +98,9 @@ class BrokerSession:
         self.wake.set()
 
     def announce(self, handover_offset: int, controller_epoch: int) -> Iterator[pb.SessionResponse]:
-        """Send each handover to the broker once. `handover_offset` is 0 if the broker loses no
-        partition.
+        """Yield a message that announces a handover to the broker, unless it was announced before.
+
+        `handover_offset` is 0 if the broker loses no partition.
         """
         if handover_offset > self._announced_offset:
             self._announced_offset = handover_offset
@@ -154,8 +161,9 @@ def _chunked_responses(
 def _with_empty_lead_in(message: pb.SessionResponse) -> Iterator[pb.SessionResponse]:
     """Yield the message, preceded by an empty part if the message is long.
 
-    gRPC does not show a broker the bytes of an incomplete message. Without the empty part, the
-    broker would mistake a slow link for a silent controller.
+    gRPC delivers a message only when it is complete, which can take long on a slow network link.
+    The empty part arrives quickly and proves that the controller is alive. Without it, the broker
+    would mistake a slow link for a silent controller.
     """
     if message.ByteSize() > UNANNOUNCED_BYTES_MAX:
         yield pb.SessionResponse(

@@ -1,5 +1,8 @@
 """Decides when the active controller hands over to a voter that more brokers reach. Pure.
 
+A *voter* is a controller in the Raft quorum. In a *handover*, the active controller resigns and
+asks a particular voter to succeed it.
+
 A broker *searches* while it has no session, or while a response is overdue: it asks every
 controller for the active one, about ten times a second. Each controller records which brokers
 search, and reports that to the leader of the quorum with its Raft responses. A report therefore
@@ -9,8 +12,9 @@ The active controller has *lost* a broker that it does not hear, but that anothe
 hands over if it has lost more brokers than it hears. Dead brokers count on neither side. The
 successor hears more brokers than its predecessor, so a lasting fault causes one handover.
 
-The handover happens only where a broker would be fenced, or has been. A machine or a link that is
-slow but causes no fencing causes no handover either.
+The controller hands over only if it would otherwise fence a broker, or if a lost broker is already
+fenced or unregistered. A machine or a link that is slow but causes no fencing causes no handover
+either.
 """
 
 from __future__ import annotations
@@ -39,6 +43,7 @@ class SearchingBrokers:
         self._repeated_ms: dict[int, int] = {}
 
     def note(self, broker_id: int, now_ms: int) -> None:
+        """Record that a broker has asked this controller which controller is active."""
         if now_ms - self._asked_ms.get(broker_id, now_ms - SEARCH_MS) < SEARCH_MS:
             self._repeated_ms[broker_id] = now_ms
         if broker_id in self._asked_ms or len(self._asked_ms) < SEARCHES_MAX:
@@ -58,10 +63,13 @@ class Successor(NamedTuple):
 
 
 class SuccessorChooser:
-    """Chooses the successor and the time of the handover. The back-off outlives a controller epoch.
+    """Chooses the successor and the time of the handover.
 
-    If no fencing is due, the lost brokers are fenced already or not yet registered. They then have
-    `patience_ms` to reach this controller.
+    The pause between handovers is kept when this node loses and regains the leadership.
+
+    If no lease has expired, a handover only helps lost brokers that are already fenced or not yet
+    registered. That is less urgent, so these brokers first get `patience_ms` to reach this
+    controller.
     """
 
     def __init__(self, patience_ms: int) -> None:
@@ -72,7 +80,9 @@ class SuccessorChooser:
         self._failed_voter_id: int | None = None
 
     def restart(self) -> None:
-        """Restart the wait of `patience_ms`, because this controller has not been listening."""
+        """Restart the wait of `patience_ms`, for example because this controller was paused or has
+        just become active.
+        """
         self._outnumbered_since_ms = None
 
     def choose(
@@ -86,7 +96,9 @@ class SuccessorChooser:
     ) -> Successor | None:
         """Return the voter to which this controller must hand over now, if there is one.
 
-        `reports` has the searching brokers by voter. The leases of `leased` are still running.
+        `reports` maps each voter to the brokers that search there. `heard` contains the brokers
+        from which this controller has recently received a message, and `leased` the brokers that
+        have a lease. `is_fencing_due` is whether a lease has expired or all brokers are silent.
         """
         candidates = [
             Successor(voter_id, lost)

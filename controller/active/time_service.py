@@ -1,6 +1,8 @@
 """Connects the timekeeper to the voters' clocks, this node's clock and the brokers' sessions.
 
-Clocks travel in the heartbeats of Raft and of the sessions, so they cost no further messages.
+The *cluster's time* is the wall time that the controllers (the voters) agree on, so that one wrong
+clock deletes no data. timekeeper.py computes it. Clock readings are sent in the heartbeats of Raft
+and of the brokers' sessions, so they need no extra messages.
 """
 
 from __future__ import annotations
@@ -21,8 +23,10 @@ INTERVAL_MS: Final = 1_000
 
 
 class TimeService:
-    """Decides the cluster's time at regular intervals. `other_clocks` is
-    `QuorumAdmin.other_voter_clocks`.
+    """Computes the cluster's time at regular intervals.
+
+    `other_clocks` returns the wall clock of each other voter, or None where it is unknown
+    (`QuorumAdmin.other_voter_clocks`).
     """
 
     def __init__(
@@ -51,8 +55,9 @@ class TimeService:
         """Return the current time. The active controller also sets its node's clock to it."""
         clock, others = self._clock, self._other_clocks()
         is_active = self._active.controller_epoch is not None
-        # A follower receives only the leader's clock. A broker in the same process knows the time
-        # of the majority.
+        # A Raft follower receives only the leader's clock, so it cannot see what a majority agrees
+        # on. A broker in the same process receives the agreed time from the active controller, so
+        # use that time.
         if (known := clock.time()) is not None and known.has_majority:
             self.keeper.on_confirmed(clock.now_ms(), known)
         self._voter_timestamps_ms = {
@@ -72,6 +77,9 @@ class TimeService:
         return time
 
     def message(self) -> pb.ClusterTime:
+        """Return the cluster's time as a message for brokers, with the offset of each voter's clock
+        that deviates by more than TOLERANCE_MS.
+        """
         time = self.decide()
         offsets_ms = {
             node_id: timestamp_ms - time.timestamp_ms

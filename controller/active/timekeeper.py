@@ -6,9 +6,14 @@
     otherwise, the earliest one continues the time   continues, but counts as a single clock
     otherwise                                        ignores the jump until a wait is over
 
+The first matching row applies. The voters are the controllers of the quorum. A clock *continues* a
+time if it is within TOLERANCE_MS of that time plus the time that has elapsed since. A larger
+difference is a *jump*.
+
 Between two decisions, the time advances with the monotonic clock. It does not advance while the
 process is stopped or the machine sleeps. Both look like a jump, since nothing distinguishes them
-from a wrong clock. The wait grows with the jump, so that a night costs only minutes.
+from a wrong clock. The wait grows with the jump, so a machine that slept for a night accepts its
+clock after some minutes.
 """
 
 from __future__ import annotations
@@ -19,7 +24,9 @@ from typing import Final
 from ottla.core.clock import TOLERANCE_MS, ClusterTime
 
 JUMP_PER_WAIT: Final = 24
-"""A clock jump is accepted after its size divided by this: an hour for each day."""
+"""The wait before a clock jump is accepted is the size of the jump divided by this number: one hour
+for a jump of one day.
+"""
 WAIT_MS_MAX: Final = 24 * 3_600_000
 RESTART_MS_MAX: Final = 300_000
 """After a start, a clock is accepted if it is at most this far ahead of the stored time."""

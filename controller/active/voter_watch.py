@@ -1,7 +1,9 @@
 """Watches this controller's voter from the event loop (SAFETY.md, rule 25).
 
-A quorum thread that waits for a hung disk cannot report that it has lost the leadership. The event
-loop would continue to respond to heartbeats, and the successor would fence the brokers that stay.
+The *voter* is this node's member of the Raft quorum, and runs in a separate thread. If that thread
+waits for a hung disk, it cannot report that it has lost the leadership. The event loop would
+continue to respond to heartbeats, so the brokers would not look for the new active controller. The
+new active controller would then fence them.
 """
 
 from __future__ import annotations
@@ -50,7 +52,8 @@ class VoterWatch:
         progress, now_ms = self._voter.progress(), self._clock.now_ms()
         self._thread_stall.observe(progress.turn, now_ms)
         self._disk_stall.observe(progress.disk_write, now_ms)
-        # A successor's leases are already running, so there is no time to wait for the limit.
+        # If another controller has taken over, it is already timing the brokers' leases. So resign
+        # at the first sign of a stall, without waiting for the stall detector's limit.
         is_replaced = progress.has_successor and self._thread_stall.duration_ms > 0
         self._active.set_stuck(is_replaced or self._is_stuck)
         if self._active.leader_id is None and not self._is_stuck:
@@ -96,7 +99,8 @@ class VoterWatch:
             )
         for why in silent.values():
             if NOT_A_VOTER_TEXT in why or OTHER_DIRECTORY_TEXT in why:
-                # non_voter.py replaces this problem if the refusal has named the voters.
+                # If the other voter's refusal lists the voters, non_voter.py replaces this problem
+                # with a more precise one.
                 text = "compare metadata.log.dir with the directories in the quorum's description"
                 step = manual_step(Action.INVESTIGATE, text, node_ids=[self._node_id])
                 return Problem.with_steps(ProblemKind.NOT_A_VOTER, why, step)

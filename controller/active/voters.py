@@ -2,7 +2,8 @@
 
 Kafka retires a controller in two steps: it removes the voter, and then its registration. Here the
 set of voters is the only stored record of a controller, so the first step does all the work. The
-active controller remembers the voters that it removed, and confirms the second step once for each.
+active controller remembers the voters that it removed, so that the second step succeeds once for
+each of them.
 """
 
 from __future__ import annotations
@@ -52,8 +53,9 @@ class VoterCalls:
         self._removed: deque[int] = deque(maxlen=REMOVED_VOTERS_MAX)
 
     def controllers(self) -> list[str]:
-        """Return host:port of the internal listener of each voter that was added with such an
-        address.
+        """Return the internal listeners of the voters, as host:port.
+
+        A voter that was added without the address of its internal listener is omitted.
         """
         return (
             [] if self._admin is None else [str(address) for address in self._admin.controllers()]
@@ -131,6 +133,7 @@ class VoterCalls:
         return pb.ChangeVotersResponse(error_code=code, message=message, outcome_unknown=unknown)
 
     def _classify_error(self, error: Exception) -> tuple[ErrorCode, str, bool]:
+        """Return the error code, the message, and whether the outcome of the request is unknown."""
         match error:
             case ProtocolError():
                 return error.code, error.message or "", False
@@ -170,8 +173,9 @@ class VoterCalls:
     def _broker_observers(self, description: QuorumDescription) -> list[pb.QuorumReplica]:
         """Return the brokers that are not voters, each with the offset that it has applied.
 
-        Brokers do not receive entries that change nothing, so a broker with all changes is shown at
-        the quorum's high watermark.
+        Brokers do not receive Raft entries that change nothing, so even an up-to-date broker can
+        have a lower offset than the quorum. A broker that has applied all changes is therefore
+        reported at the quorum's high watermark.
         """
         known = {
             *description.voter_set.ids,

@@ -1,7 +1,8 @@
 """Decisions about the groups of principals, and about cutting principals off.
 
-A cut-off blocks a principal until an administrator lifts it. Its time stays after that, so that
-sessions and tokens from before it never become valid again (`ClusterState.admits`).
+An *account* stores a principal's groups and its cut-off. A *cut-off* blocks all access of a
+principal until an administrator lifts it. The account keeps the timestamp of a lifted cut-off, so
+that sessions and tokens from before that time never become valid again (`ClusterState.admits`).
 """
 
 from __future__ import annotations
@@ -17,8 +18,8 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 
 ACCOUNTS_MAX: Final = 100_000
-"""The most accounts in a cluster, since every node stores all of them. Users with groups may fill
-only half, so that a cut-off always fits.
+"""The most accounts in a cluster, since every node stores all of them. Adding a user to a group
+creates an account only below half of this limit, so that room remains for cut-offs.
 """
 GROUPS_MAX: Final = 100
 """The most groups that one principal can be in."""
@@ -59,7 +60,8 @@ def alter_account(state: ClusterState, command: pb.AlterAccount) -> Decision:
         timestamp_ms = max(timestamp_ms, state.cut_off_timestamp_ms(command.principal))
         timestamp_ms = max(command.timestamp_ms, timestamp_ms + 1)
         account = replace(account, is_blocked=True, cut_off_timestamp_ms=timestamp_ms)
-        # The requester and the renewers of a token can read its secret, as its owner can.
+        # Remove every delegation token in which the principal has any role. The requester and the
+        # renewers of a token can read its secret, as its owner can.
         records += [
             DelegationTokenRemoved(token.token_id)
             for token in state.delegation_tokens.values()

@@ -95,9 +95,9 @@ def delete_acls(state: ClusterState, command: pb.DeleteAcls) -> Decision:
 def _matching_acls(state: ClusterState, wanted: AclFilter) -> list[Acl]:
     """Return the entries that the filter selects.
 
-    A filter that names one exact entry is looked up without a scan. Only a filter for subjects
-    selects the entries of subjects, because Kafka's tools must not remove entries that they cannot
-    show.
+    A filter that names one exact entry is looked up without a scan. Entries for schema subjects
+    match only a filter that explicitly asks for the resource type SUBJECT. Kafka's tools cannot
+    display these entries, so their wildcard filters must not remove them.
     """
     only = wanted.only_match()
     if only is not None:

@@ -1,8 +1,9 @@
 """Completes a command with the values that only the active controller knows, before proposing it.
 
-Every controller decides a committed command by itself, and all of them must decide alike. So a
-command contains everything that is not deterministic (ids, seeds, times), and everything that only
-its proposer knows (settings, and which nodes it can reach).
+The Raft log stores commands, not their effects. Every controller computes the effect of a committed
+command by itself, and all must reach the same result. So a command contains everything that is not
+deterministic (ids, seeds, times), and everything that only its proposer knows (settings, and which
+nodes it can reach).
 """
 
 from __future__ import annotations
@@ -27,19 +28,23 @@ class Proposer:
     clock: Clock
     rng: random.Random
     supports_levels: Callable[[pb.UpdateFeatures], bool]
-    """Returns whether every node supports the levels. Raises INVALID_UPDATE_VERSION with the nodes
-    that do not.
+    """Returns whether every node supports the feature levels that the command requests.
+
+    Raises INVALID_UPDATE_VERSION with a list of the nodes that do not.
     """
     level: Callable[[], int] = lambda: Level.LATEST
-    """Returns the finalized level. The metadata log must contain no fields of a higher level."""
+    """Returns the cluster's `metadata.version`.
+
+    The metadata log must contain no fields that a later version introduced.
+    """
     full_broker_ids: Callable[[], list[int]] = list
     """Returns the brokers whose heartbeats report that they cannot store records."""
 
 
 def add_to_registration(command: pb.RegisterBroker, proposer: Proposer) -> None:
-    """Clear the fields that are too new for the finalized level.
+    """Clear the fields of a registration that are too new for the cluster's `metadata.version`.
 
-    A broker sends them because it registers before it knows the level.
+    A broker sends them because it registers before it knows that version.
     """
     for directory in command.directories if proposer.level() < Level.DIRECTORIES else ():
         directory.path = directory.mount_point = ""
@@ -72,7 +77,7 @@ def add_to_mirror_change(command: pb.ChangeMirror, proposer: Proposer) -> None:
 
 
 def add_to_deletions(command: pb.DeleteTopics, proposer: Proposer) -> None:
-    """Add the times for an undeletion.
+    """Add the time of the deletion, and for how long the topics can be undeleted.
 
     Raises TOPIC_DELETION_DISABLED if delete.topic.enable is false, so that the command is never
     proposed.

@@ -1,6 +1,13 @@
-"""Decisions about the archive. They need level 27, and raise UNSUPPORTED_VERSION below it.
+"""Decisions about the archive. They raise UNSUPPORTED_VERSION below `metadata.version` 27.
 
-The metadata has only what the archive cannot decide by itself:
+The *archive* is the folder or bucket with the cluster's backups and tiered records. A *manifest* is
+an object in it that lists the archived records at one moment. The *head* is the latest committed
+manifest. The controller orders the commits, so the object store needs no compare-and-set.
+
+A partition's *floor* is the offset below which DeleteRecords has deleted its tiered records. A
+*restore* marks a topic whose replicas are filled (*seeded*) from a manifest.
+
+The metadata stores only these facts about the archive:
 
     the head      which manifest is committed. No store has to compare and set
     floors        what DeleteRecords has deleted of tiered partitions. They only rise
@@ -51,7 +58,8 @@ def check_level(state: ClusterState) -> None:
 def commit_manifest(state: ClusterState, command: pb.CommitManifest) -> Decision:
     """Make a manifest the head of the archive.
 
-    Raises INVALID_UPDATE_VERSION unless the manifest follows the head, or is the head.
+    Raises INVALID_UPDATE_VERSION unless the manifest was written as the successor of the current
+    head, or already is the head.
     """
     check_level(state)
     head = ArchiveHead(command.head.generation, _checked_key(command.head.manifest_key))
@@ -127,8 +135,8 @@ def _replaced_internal_topics(state: ClusterState, command: pb.RestoreTopics) ->
     """Return the records that delete the internal topics which the restore replaces.
 
     Any client that looks for a coordinator creates an internal topic, even in an empty cluster. The
-    restore of a whole cluster, which keeps topic ids, deletes that topic. The topic can be
-    undeleted.
+    restore of a whole cluster must create the archived internal topic under the same name, with its
+    original topic id. It therefore deletes the existing topic, which can be undeleted.
     """
     deletion = pb.DeleteTopics(
         timestamp_ms=command.deletion.timestamp_ms, undelete_ms=command.deletion.undelete_ms
@@ -176,8 +184,10 @@ def _new_restores(state: ClusterState, command: pb.RestoreTopics) -> Iterator[Re
 
 
 def finish_restores(state: ClusterState, command: pb.RestoredTopics) -> Decision:
-    """Mark restores as finished. A topic without a restore is ignored, since it may be purged or
-    released.
+    """Mark restores as finished.
+
+    A topic without a restore is ignored, since the topic may have been purged or its restore
+    removed.
     """
     check_level(state)
     restores = _named_restores(state, command)

@@ -5,8 +5,9 @@ are sent to every broker, and the result to the broker that sent the command. Th
 below the size limit of one message (tests/unit/controller/test_bounds.py).
 
 `check_bounds` in commands.py applies the limits of a command. The broker calls it before it sends a
-command, and the controller before it proposes one. The limits are not part of a decision: a log may
-contain larger commands of the first release, which must be decided as before (rules.py).
+command, and the controller before it proposes one. The limits are not checked when a committed
+command is applied. The metadata log may contain larger commands from the first release, and
+replaying them must give the same result as in that release (metadata/rules.py).
 
 | what | limit | code |
 |---|---|---|
@@ -38,7 +39,10 @@ REGISTRATION_BYTES_MAX: Final = 1 << 20
 
 
 def count_check(items: str, called: str = "") -> Callable[[Any], None]:
-    """Return a function that checks the length of a command's repeated field `items`."""
+    """Return a function that checks the length of a command's repeated field `items`.
+
+    `called` is the word for the items in the error message, if it differs from the field's name.
+    """
     return lambda command: check_count(getattr(command, items), called or items)
 
 

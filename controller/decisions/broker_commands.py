@@ -1,5 +1,15 @@
 """Decisions about brokers (registration, fencing, shutdown, producer ids) and the active
-controller."""
+controller.
+
+Each function returns the records that carry out a command, and changes nothing itself. Terms:
+
+- An *incarnation* is one run of a broker's process.
+- A replica is *eligible* (in the ELR, KIP-966) if it has left the ISR but still has all committed
+  records. A *last-known member* was in sync or eligible, but may have lost data since.
+- A broker *marks* each log directory by writing its broker epoch into it. An old mark reveals a
+  disk that was restored to an earlier state.
+- Numbered rules refer to tests/SAFETY.md.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +79,8 @@ def activate_controller(
     state: ClusterState, position: CommandPosition, command: pb.ActivateController
 ) -> Decision:
     """Make a controller the active one. Its epoch is the term in which it was elected. The first
-    active controller also creates the cluster, with the level and the users of its command.
+    active controller also creates the cluster, with the `metadata.version` and the users in its
+    command.
 
     Raises INCONSISTENT_CLUSTER_ID, or STALE_CONTROLLER_EPOCH if a newer controller is active
     already.
@@ -118,8 +129,9 @@ def activate_controller(
             }
             records.append(ConfigsChanged(TOPIC, name, topic_configs[name]))
     records.append(active)
-    # Replicas that are eligible because the high watermark could not advance lose this eligibility
-    # if the new defaults let it advance again.
+    # Replicas are eligible only while the ISR is below min.insync.replicas, which stops the high
+    # watermark. If the new defaults let the high watermark advance again, these replicas lose their
+    # eligibility.
     records += elections_after_config_change(
         state, topic_configs=topic_configs, defaults=active.election_defaults()
     )
@@ -127,7 +139,9 @@ def activate_controller(
 
 
 def _topics_that_keep_their_minimum(state: ClusterState, new_default: int) -> list[str]:
-    """Return the topics that accept writes while a broker is down, and would not with
+    """Return the topics that keep the old default of `min.insync.replicas`, as their own setting.
+
+    These topics accept writes while one replica is down, and would stop doing so with
     `new_default`.
     """
     old_default = state.default_min_insync_replicas
@@ -216,6 +230,9 @@ def register_broker(
 
 
 def _restore_to_elr(partition: PartitionMetadata, broker_id: int) -> PartitionMetadata:
+    """Move a replica from the last-known members back to the ELR, because its log directories have
+    returned unchanged.
+    """
     if broker_id not in partition.last_known_elr:
         return partition  # the same command has elected a leader without this replica
     return replace(
@@ -229,11 +246,11 @@ def _restore_to_elr(partition: PartitionMetadata, broker_id: int) -> PartitionMe
 def _may_have_lost_data(before: BrokerRegistration | None, command: pb.RegisterBroker) -> bool:
     """Return whether the broker may have lost data in one of its log directories.
 
-    It may if the last stop of a directory was neither clean nor a mere process crash, or if a
-    directory is missing. It also may if an incarnation before the previous one wrote the mark of
-    a directory: the disk was restored to an older state (KIP-966 compares the epochs for the same
-    reason). A process that ended between its registration and its first mark looks the same, which
-    costs an election at most.
+    Data may be lost if the last stop of a directory was neither clean nor a mere process crash, or
+    if a directory is missing. Data may also be lost if an incarnation before the previous one wrote
+    the mark of a directory: the disk was restored to an older state (KIP-966 compares the epochs
+    for the same reason). A process that ended between its registration and its first mark also
+    leaves an old mark. That false alarm costs at most an election.
     """
     if any(directory.stop_state not in LOSSLESS_STOPS for directory in command.directories):
         return True
@@ -292,11 +309,12 @@ def shut_down_broker(state: ClusterState, command: pb.ShutDownBroker) -> Decisio
 def unregister_broker(state: ClusterState, command: pb.UnregisterBroker) -> Decision:
     """Remove a broker that will not return. If it does return, it registers as a new broker.
 
-    It becomes a last-known member where it was in sync or eligible. If a partition has no such
-    replica left, it still waits for the logs of all last-known members, this one included
-    (SAFETY.md, rule 2). Raises BROKER_ID_NOT_REGISTERED, or INVALID_REQUEST if the broker is alive
-    (Kafka removes it anyway). From level 29 on, it also raises INVALID_REQUEST if the broker may
-    have the only copy of committed records (rules 50, 60).
+    The broker becomes a last-known member of each partition in which it was in sync or eligible. If
+    a partition has no in-sync or eligible replica left, the partition still waits for the logs of
+    all last-known members, this one included (SAFETY.md, rule 2). Raises BROKER_ID_NOT_REGISTERED,
+    or INVALID_REQUEST if the broker is alive (Kafka removes it anyway). From `metadata.version` 29
+    on, it also raises INVALID_REQUEST if the broker may have the only copy of committed records
+    (rules 50, 60).
     """
     check_unregistration(state, command.broker_id)
     broker = state.brokers[command.broker_id]
@@ -313,7 +331,8 @@ def unregister_broker(state: ClusterState, command: pb.UnregisterBroker) -> Deci
     records = partition_changes(state, lambda p: command.broker_id in p.replicas, change)
     records += lost_data_records(state, frozenset({command.broker_id}))
     if DRAINED.name in state.configs.get((BROKER, str(command.broker_id)), {}):
-        records.append(with_drained(state, command.broker_id, is_drained=False))  # the id is free
+        # A later broker with this id must not start out as drained.
+        records.append(with_drained(state, command.broker_id, is_drained=False))
     return Decision(pb.Result(), [*records, BrokerUnregistered(command.broker_id)])
 
 
@@ -380,8 +399,8 @@ def _deactivate_broker(state: ClusterState, broker: BrokerRegistration) -> Decis
 
 
 def unfence_broker(state: ClusterState, command: pb.UnfenceBroker) -> Decision:
-    """Unfence a broker that has caught up with the metadata. It may lead partitions without a
-    leader.
+    """Unfence a broker that has caught up with the metadata, and run an election for each of its
+    partitions that has no leader.
 
     Raises INVALID_REQUEST if the broker is shutting down.
     """
@@ -393,7 +412,7 @@ def unfence_broker(state: ClusterState, command: pb.UnfenceBroker) -> Decision:
             ErrorCode.INVALID_REQUEST, f"broker {broker.broker_id} is shutting down"
         )
     live = replace(broker, fenced=False)
-    # A broker marks its directories before it is ready.
+    # A broker writes its epoch into its log directories before it reports that it is ready.
     if finalized_level(state) >= Level.DIRECTORY_MARKS:
         live = replace(live, marked_epoch=broker.broker_epoch)
     electorate = ElectionBrokers.of(state, live)

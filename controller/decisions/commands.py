@@ -1,9 +1,13 @@
 """The table of commands, and the function that decides one. Pure.
 
-A command is a field of `Command` in proto/metadata.proto; its entry has the name of that field. The
-entry defines who may send the command, which function decides it, its size limits (bounds.py), and
-what the active controller adds to it (additions.py). docs/internals/contributing.md describes how
-to add one.
+A *command* is a request to change the metadata, as stored in the Raft log. To *decide* it means to
+compute its result and the records that change the state. Every controller does that for each
+committed command.
+
+Each kind of command is a field of `Command` in proto/metadata.proto; its entry has the name of that
+field. The entry defines who may send the command, which function decides it, its size limits
+(bounds.py), and what the active controller adds to it (additions.py).
+docs/internals/contributing.md describes how to add one.
 """
 
 from __future__ import annotations
@@ -83,7 +87,7 @@ class CommandKind(Generic[Message]):
     check_bounds: Callable[[Message], None] | None = None
     """Raises ProtocolError for a message that exceeds a limit."""
     add: Callable[[Message, Proposer], None] | None = None
-    """Adds what only the active controller knows."""
+    """Completes the message with values that only the active controller knows (additions.py)."""
     by_position: bool = False
     """Whether the decision depends on the command's position in the metadata log."""
 
@@ -248,7 +252,8 @@ def apply(state: ClusterState, index: int, command: pb.Command) -> Decision:
 
 def _decide(state: ClusterState, index: int, command: pb.Command) -> Decision:
     kind = command.WhichOneof("kind")
-    # A controller becomes active with the new epoch that this command begins.
+    # `activate_controller` is exempt from the check, because it carries the new epoch that it
+    # begins.
     if kind != "activate_controller" and command.controller_epoch != state.controller_epoch:
         raise ProtocolError(
             ErrorCode.STALE_CONTROLLER_EPOCH,

@@ -4,7 +4,7 @@ subscriptions to client metrics.
 The state contains the values that were set for each resource, without defaults. Some settings
 affect elections. A command that changes them updates the partitions in the same step: which
 replicas are eligible to lead, whether an unclean election is allowed, and which brokers are
-demoted.
+demoted. A *demoted* broker leads a partition only if no other suitable replica can.
 """
 
 from __future__ import annotations
@@ -74,8 +74,9 @@ ConfigValues = Mapping[str, str]
 
 @dataclass(frozen=True, slots=True)
 class _ResourceRules:
-    """The settings of a kind of resource, the function that validates them, and the code of a
-    fault."""
+    """How the settings of one kind of resource are validated: their specifications, a function that
+    returns what is wrong with a set of values, and the error code to raise then.
+    """
 
     specs: Mapping[str, ConfigSpec]
     find_fault: Callable[[ConfigValues], str | None]
@@ -129,10 +130,10 @@ def alter_configs(state: ClusterState, command: pb.AlterConfigs) -> Decision:
 
 
 def check_change(kind: str, key: str, value: str, operation: ConfigOperation) -> None:
-    """Raise the error of `alter_configs` for a change that no state allows.
+    """Raise the error of `alter_configs` for a change that is invalid in every cluster.
 
     A broker calls this before it sends the command. The metadata log also stores refused commands,
-    and a refused value may be a password.
+    and a refused value may be a password that must not be stored there.
     """
     resource = _RESOURCE_RULES.get(kind)
     if resource is None or operation is ConfigOperation.DELETE:
