@@ -1,7 +1,7 @@
 """The ballast: files that only occupy space, and are removed when an essential write needs it.
 
-Another program can fill a disk to its last block. The steps that free space then need some
-themselves: a rename or a new name may need a block, and so does every overwrite where blocks are
+Another program can fill a disk to its last block. Even the steps that free space need a little free
+space first: a rename or a new name may need a block, and so does every overwrite where blocks are
 copied on write (btrfs, ZFS, a file with a snapshot or a reflink).
 
 Each log directory and each metadata folder has a ballast, `ballast/0` to `ballast/15`. Pieces are
@@ -34,9 +34,9 @@ _DISK_SIZE_DIVISOR: Final = 32  # on a small disk, the ballast uses at most 1/32
 def with_ballast(vfs: Vfs, directory: str, work: Callable[[], T], *, is_routine: bool = False) -> T:
     """Call `work`. While the disk is full, remove a piece of the ballast and call `work` again.
 
-    `work` must be safe to repeat, so it must not sync data that it does not write again. Work that
-    `is_routine` recurs on a full disk, so it leaves half of the pieces for the steps that free
-    space.
+    `work` must be safe to repeat, so it must not sync data that it does not write again. Set
+    `is_routine` for work that recurs while the disk stays full. Such work may remove only half of
+    the pieces, so that the other half remains for the steps that free space.
     """
     numbers = _removable_pieces(vfs, directory, is_routine=is_routine)
     while True:
@@ -50,7 +50,7 @@ def with_ballast(vfs: Vfs, directory: str, work: Callable[[], T], *, is_routine:
 def fill_ballast(vfs: Vfs, directory: str, *, reserve_bytes: int = 0) -> None:
     """Write the missing pieces, if the disk has ample space beyond `reserve_bytes`. Blocks.
 
-    Errors are ignored: the next call continues, and other writes notice a disk that fails.
+    Errors are ignored: the next call continues, and a failing disk is detected by other writes.
     """
     with contextlib.suppress(OSError):
         paths = [_path(directory, number) for number in range(_piece_count(vfs, directory))]

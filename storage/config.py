@@ -85,8 +85,9 @@ class LogConfig:
     local_retention_bytes: int | None = None
     schema_rules: tuple[SchemaRule, ...] = ()
     roll_bytes: int = NEVER
-    """The active segment ends once it has this size. Unlike `segment_bytes`, this limits neither a
-    batch nor the segments that compaction makes. Users cannot set it."""
+    """The log rolls when the active segment reaches this size. Unlike `segment_bytes`, this limits
+    neither a batch nor the segments that compaction makes. Users cannot set it.
+    """
     is_mirrored: bool = False
     """Whether only a mirror may append. Users cannot set it."""
     codec: Compression | None = field(init=False, compare=False)
@@ -96,8 +97,10 @@ class LogConfig:
     has_flush_limit: bool = field(init=False, compare=False)
     """Whether `flush.messages` or `flush.ms` is set."""
     unread_ahead_ms_max: float = field(init=False, compare=False)
-    """The records of a batch are read if the batch's timestamp is more than this far ahead
-    (message_rules.py).
+    """The threshold above which validation must parse the records of a produced batch.
+
+    The records are parsed if the batch's timestamp is more than this many ms ahead of the clock
+    (message_rules.py). -inf means always, and inf means never.
     """
 
     def __post_init__(self) -> None:

@@ -19,7 +19,8 @@ succeed.
 def is_shortage(error: OSError) -> bool:
     """Whether descriptors or the kernel's memory ran out, which says nothing about the disk.
 
-    ENOMEM counts only for a call with a path. A sync has none, and is never retried.
+    Callers retry after a shortage. ENOMEM is therefore a shortage only if the error has a file
+    name. That excludes a failed sync, which must never be retried.
     """
     return error.errno in NO_DESCRIPTOR or (error.errno == errno.ENOMEM and bool(error.filename))
 
@@ -63,8 +64,9 @@ class NoFolder(ProtocolError):
 
 
 class DamagedBatch(OSError):
-    """A read returned bytes that differ from what was written. The log is notified and examines
-    them.
+    """A read returned bytes that differ from what was written.
+
+    The log is notified, and examines those bytes for damage.
     """
 
 
@@ -72,5 +74,6 @@ class IndexesNotSaved(OSError):
     """The batches of a segment are synced, but the disk has no room for its indexes or for
     the manifest.
 
-    Unlike a failed sync, this may be retried: the next attempt writes them as a whole.
+    Unlike a failed sync, this may be retried: the next attempt writes those files again from the
+    start.
     """

@@ -1,7 +1,8 @@
 """Reports background work on logs that keeps failing: compaction, retention, scrubs and uploads.
 
-Such work retries in silence, while the disk fills or damage stays unnoticed. Everything here runs
-on the event loop.
+Such work retries by itself. Without a report, the disk could fill up or damage could stay
+unnoticed. A *scrub* is the periodic read of all logs that finds damage. The report is a `Problem`,
+which `ottla doctor` prints. Everything here runs on the event loop.
 """
 
 from __future__ import annotations
@@ -19,14 +20,17 @@ FAILURES_MIN: Final = 3
 REPORT_AFTER_MS: Final = 60_000
 """Work is reported this long after the first of at least FAILURES_MIN failures in a row."""
 FORGET_AFTER_MS: Final = 3_600_000
-"""A failure is forgotten if its retry is this late, since the work is then no longer due."""
+"""A failure is forgotten if no retry has followed this long after the retry was due.
+
+The work is then assumed to be unnecessary.
+"""
 LOGS_MAX: Final = 1_000
 """The most logs that are tracked for each kind of work."""
 _ERROR_CHARACTERS_MAX: Final = 300
 
 
 class Task(Enum):
-    """The kinds of background work. Each value is the subject of a sentence."""
+    """The kinds of background work. Each value begins the message "… keeps failing"."""
 
     COMPACTION = "compaction"
     RETENTION = "retention"

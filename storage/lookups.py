@@ -1,8 +1,12 @@
-"""Look-ups in logs that neither wait for the disk nor compute for long on the event loop.
+"""Runs reads in logs on the event loop, without waiting for the disk or computing for long.
 
-A look-up runs on the loop without a pause, so it needs no locks (storage/vfs/page_cache.py). If it
-needs bytes from the disk or the archive, or a long computation, it ends. It starts again when
-they are ready.
+A *look-up* is a synchronous function that reads from a log. It runs on the loop without yielding,
+so it needs no locks. If it needs bytes that are not in the page cache (storage/vfs/page_cache.py),
+data from the archive, or a long computation, it is aborted by an exception. `run_lookup` then gets
+the missing part asynchronously, and calls the look-up again from its start.
+
+A `Work` runs synchronous code in short slices on the loop, and can pause it. A `Pace` tells a long
+computation when to pause or to give up (storage/process/slicing).
 """
 
 from __future__ import annotations
@@ -32,10 +36,14 @@ from storage.vfs import NotCached, run_from_page_cache
 T = TypeVar("T")
 
 LOADS_MAX: Final = 32
-"""After this many loads, a look-up blocks. It then ends even if the page cache keeps nothing."""
+"""After this many loads, a look-up runs with blocking reads.
+
+So it finishes even if the page cache evicts the loaded bytes each time.
+"""
 COMPUTATIONS_MAX: Final = 1_000
-"""After this many long computations, a look-up blocks. That happens if the log changes faster than
-they end.
+"""After this many long computations, a look-up runs to its end without yielding.
+
+That happens if the log changes faster than the computations finish.
 """
 
 
@@ -68,11 +76,14 @@ class NotDownloaded(ProtocolError):
 
 
 def wake(waiters: Waiters) -> None:
+    """Call and remove all waiters."""
     while waiters:
         waiters.popitem()[0]()
 
 
 class _NotComputed(Exception):
+    """Aborts a look-up that needs the result of a long computation."""
+
     def __init__(self, key: Hashable, compute: Callable[[Pace], Any]) -> None:
         self.key = key
         self.compute = compute
@@ -104,7 +115,7 @@ async def run_lookup(look_up: Callable[[], T], wait_ms_max: int | None = None) -
                     reader_pool.submit(missing.file.pread, missing.size, missing.position)
                 )
             except OSError:
-                break  # the look-up meets the same error, and handles it
+                break  # the blocking call below meets the same error, and handles it
         except NotDownloaded as missing:
             loads += 1
             if wait_ms_max is not None:
@@ -147,8 +158,9 @@ def run_lookup_without_waiting(look_up: Callable[[], T]) -> T:
 def compute_for_lookup(key: Hashable, compute: Callable[[Pace], T]) -> T:
     """Run a part of a look-up that may take long, and return its result.
 
-    Equal keys must mean equal results. The log may change or close while `compute` runs. `compute`
-    may therefore use only files that are already open, and only their committed batches.
+    The result is cached under `key` for the next attempt of the look-up, so equal keys must mean
+    equal results. The log may change or close while `compute` runs. `compute` may therefore use
+    only files that are already open, and only their committed batches.
     """
     outcomes = _current_lookup.outcomes
     if outcomes is None:

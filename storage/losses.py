@@ -1,7 +1,8 @@
 """Remembers the records that the logs of a directory have lost without an operator's consent.
 
-A line in the node's log is easily missed. A loss is therefore also a warning, until an operator
-confirms it, a day has passed, or the broker restarts. Everything here runs on the event loop.
+A line in the node's log is easily missed. A loss is therefore also reported as a `Problem`, which
+`ottla doctor` prints. The report ends when an operator runs `ottla scrub reset-count`, a day has
+passed, or the broker restarts. Everything here runs on the event loop.
 """
 
 from __future__ import annotations
@@ -18,11 +19,15 @@ LOSSES_MAX: Final = 1_000
 
 
 class RecentLosses:
+    """The recent losses of records in one log directory, each with the time at which its report
+    ends.
+    """
+
     def __init__(self) -> None:
         self._expires_ms: dict[str, int] = {}
 
     def note(self, clause: str, now_ms: int) -> None:
-        """Note a loss. `clause` names the partition, the records and the reason."""
+        """Record a loss. `clause` is its description: the partition, the records and the reason."""
         self._expires_ms[clause] = now_ms + REPORT_DURATION_MS
         if len(self._expires_ms) > LOSSES_MAX:
             del self._expires_ms[next(iter(self._expires_ms))]

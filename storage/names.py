@@ -11,7 +11,7 @@ TOPIC-PARTITION.HEX-diverged/        a log with committed records that its leade
     00000000000000000042.timeindex   time index
     00000000000000000042.txnindex    aborted transactions; missing if there are none
     00000000000000000042.offsets     offsets beside gaps of compaction (segments/saved_offsets.py)
-    00000000000000000042.checksums   those of its blocks, from level 30 on (segments/checksums.py)
+    00000000000000000042.checksums   block checksums, from `metadata.version` 30 on
     partition.metadata               the topic id
     manifest                         which segments exist, and what was deleted (not in Kafka)
     moving                           the progress of a copy that is to replace a log
@@ -21,7 +21,7 @@ TOPIC-PARTITION.HEX-diverged/        a log with committed records that its leade
     *.cleaned                        a file that compaction or a repair is writing
     *.tmp                            any other file that is being written
 
-Below `metadata.version` 29, the files of manifest/marker_files.py stand for `manifest`.
+Below `metadata.version` 29, the files of manifest/marker_files.py are used instead of `manifest`.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ def base_offset_of(file_name: str) -> int | None:
 
 
 def final_path(path: str) -> str:
-    """Return the current path of a segment's file that was opened as `*.cleaned`."""
+    """Return the path that a segment's file has once its suffix `.cleaned` is removed."""
     return path.removesuffix(CLEANED_SUFFIX)
 
 

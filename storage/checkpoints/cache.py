@@ -8,15 +8,21 @@ hold:
 - a copy of its log manifest, by which a start notices a lost or older manifest file;
 - snapshots of its producers.
 
-A change is noted in memory and can be read at once. `commit` writes all noted changes durably, or
-none of them. If the disk is full, the changes stay noted for the next commit.
+The `note_…` methods buffer a change in memory, where reads find it at once. `commit` writes all
+buffered changes durably, or none of them. If the disk is full, the changes stay buffered for the
+next commit.
 
-An *environment* is the set of files that holds the checkpoints. It has an identity, and the mark of
-each log directory repeats that identity. A broker therefore never trusts an older environment that
-was left behind. If the environment itself fails, the broker abandons it: the marks stop naming it,
-and the checkpoints live in memory alone until the process ends. The next start then scans the logs.
+An *environment* is the set of files that holds the checkpoints. It has a random identity. Each log
+directory has a *mark*, a small file that records whether the broker is running or has stopped
+(directories/marks.py), and the mark repeats that identity. A broker therefore never trusts an older
+environment that was left behind. If the environment itself fails, the broker abandons it: its
+identity is removed from the marks, and the checkpoints live in memory alone until the process ends.
+The next start then scans the logs.
 
-Keys, big endian; a log is directory id (16) + topic id (16) + partition (4):
+The *index point* is the offset up to which the indexes of a log's segments are synced. The *resume
+offset* is stored from `metadata.version` 31 on; manager/absent_logs.py explains it.
+
+The keys are big endian. In a key, a log is directory id (16) + topic id (16) + partition (4):
 
     "v"                          format version uint32
     "i"                          identity of the environment, 22 characters
@@ -29,7 +35,7 @@ Keys, big endian; a log is directory id (16) + topic id (16) + partition (4):
     "c" log                      clean offset int64: compaction has seen everything below
     "m" log                      the copy of the manifest (manifest/manifest.py)
     "u" log                      one byte: the log was not opened since an unclean stop
-    "f" log                      resume offset int64, from level 31 on (manager/absent_logs.py)
+    "f" log                      resume offset int64
     "p" log, offset uint64       crc32c uint32 | producer snapshot (see `producers`)
 """
 
@@ -155,7 +161,7 @@ class MemoryStore:
 
 
 class Checkpoints:
-    """Notes, reads and commits checkpoints.
+    """Buffers changes to the checkpoints, serves reads, and commits the changes to the store.
 
     `commit` and `abandon` may run in any thread, all other methods only in the event loop's thread.
     """
@@ -284,7 +290,7 @@ class Checkpoints:
         self._set(b"f" + key.encode(), _INT64.pack(offset))
 
     def has_uncommitted_removal(self, key: LogKey) -> bool:
-        """Whether the log's checkpoints are dropped, but that is not committed yet."""
+        """Whether the removal of the log's checkpoints is buffered, but not yet committed."""
         names = [kind + key.encoded for kind in _LOG_KEY_PREFIXES]
         with self._lock:
             return any(
@@ -333,9 +339,9 @@ class Checkpoints:
         return bool(self._uncommitted)
 
     def commit(self) -> None:
-        """Write all noted changes. Blocks.
+        """Write all buffered changes. Blocks.
 
-        Raises OSError if nothing was written; all changes then stay noted.
+        Raises OSError if nothing was written; all changes then stay buffered.
         """
         with self._commit_lock:
             if self._is_store_abandoned:
@@ -367,7 +373,7 @@ class Checkpoints:
                     self._rebuild_snapshot_index()
 
     def try_commit(self) -> bool:
-        """Write all noted changes.
+        """Write all buffered changes.
 
         Returns False if the write fails. Housekeeping reports such failures.
         """

@@ -10,16 +10,17 @@ Reads use a copy in memory, so that a disk that hangs does not stop the event lo
 
 The environment is only a cache. A damaged one is moved aside, and the broker reads everything from
 the logs again. An environment of a newer format is not damaged: `NewerFormat` is raised, and the
-environment stays as it is. Its removal would cost more than time. For a log without a manifest,
-only the checkpoints know which records were deleted at its start, and below which offset unreadable
-data is damage and not an unfinished write.
+environment stays as it is. Discarding it would lose information that a scan cannot rebuild. For a
+log without a manifest, only the checkpoints know which records were deleted at its start, and below
+which offset unreadable data is damage and not an unfinished write.
 
 LMDB has no checksums, and a wrong log start or leader epoch would make other replicas drop records.
 Every commit therefore writes a *seal*, which is compared with all entries at the start:
 
     "s"    id of the transaction uint64 | XOR of the CRC-32C of each other key with its value uint32
 
-The first release ignores the seal. Its commits raise the id, so a seal with another id is void.
+Ottla's first release does not update the seal, but its commits increase the transaction id. A seal
+whose id is not that of the last transaction is therefore out of date, and is ignored.
 """
 
 from __future__ import annotations
@@ -55,7 +56,8 @@ _CORRUPTION_ERRORS = (
     lmdb.VersionMismatchError,
     lmdb.PanicError,
 )
-# The size of a kind and a log, which is the common prefix of a log's snapshot keys.
+# The size of a key's kind (1 byte) plus a log's id (36 bytes). All snapshot keys of one log share
+# this prefix.
 _KEY_PREFIX_BYTES = 37
 _DATA_FILE = "data.mdb"
 _SEAL_KEY = b"s"
@@ -158,7 +160,7 @@ class LmdbStore:
         raise OSError(errno.ENOSPC, "LMDB: the map is full", self._path)
 
     def _note_disk_full(self, error: Exception) -> OSError:
-        """Return the error for a commit that a full disk has refused."""
+        """Remember that a commit failed because the disk is full, and return the error to raise."""
         self._was_disk_full = True
         return OSError(errno.ENOSPC, f"LMDB: {error}", self._path)
 
@@ -178,8 +180,9 @@ class LmdbStore:
     def rewrite(self) -> None:
         """Replace the file by a new file with the entries in memory. A crash leaves either file.
 
-        The scrubber does this in place of a check, because LMDB can end the process when it reads a
-        damaged page. Raises OSError, with ENOSPC if the old file stays in use.
+        The scrubber (the periodic check for disk damage) rewrites the file instead of reading it,
+        because LMDB can crash the process when it reads a damaged page. Raises OSError, with ENOSPC
+        if the old file stays in use.
         """
         file = os.path.join(self._path, _DATA_FILE)
         with self._write_lock:
@@ -299,8 +302,9 @@ def _open_environment(path: str, map_size: int) -> tuple[Any, int]:
         path, map_size=map_size, mode=0o600, lock=False, readahead=False, writemap=False
     )
     try:
-        # Reading a page beyond the end of the file kills the process (SIGBUS). A short file can be
-        # whole, because LMDB may leave free pages unwritten. So add zeros, and let the seal decide.
+        # Reading a page beyond the end of the file kills the process (SIGBUS). A short file is not
+        # always damaged, because LMDB may leave free pages unwritten. So pad the file with zeros.
+        # The check of the seal then detects whether data is missing.
         size = (environment.info()["last_pgno"] + 1) * environment.stat()["psize"]
         if size > map_size + _MAP_SIZE_STEP_MAX:
             raise lmdb.CorruptedError("its pages reach far beyond its end")

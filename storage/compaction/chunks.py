@@ -1,12 +1,15 @@
-"""Reads the source segments of a compaction pass as *chunks* of whole, checked batches.
+"""Reads the source segments of a compaction pass as *chunks*: runs of whole, verified batches.
 
-The CRC-32C of the file up to a *boundary* proves a chunk, without a look at its batches. A source
-with the checksums of blocks has such boundaries (segments/blocks.py). Any other source gets them
-from one check of all its batches, before any of those decides about a record.
+A pass reads its segments twice (cleaner.py), and verifying each batch both times would be slow. A
+*boundary* is the end of a batch, with the CRC-32C of the file up to that position. One comparison
+with that CRC verifies a whole chunk. If a segment has block checksums (segments/blocks.py), they
+supply the boundaries. Otherwise all its batches are verified once, before any is used, and that
+check computes the boundaries.
 
-That check only recognizes a flawless segment. If it finds anything unusual, or if a chunk fails its
-CRC, the walk of checked_batches.py decides. The walk reports damage, or restores an offset that has
-moved within a gap.
+This fast check accepts only a flawless segment. If it finds anything unusual, or if a chunk fails
+its CRC, the reader falls back on the *walk*: the slower reading of checked_batches.py, batch by
+batch. The walk reports damage. It also restores a corrupted base offset that still lies within a
+gap between batches.
 """
 
 from __future__ import annotations
@@ -40,7 +43,8 @@ CHUNK_BYTES = 256 << 10
 """The size of a chunk. Only a chunk's last batch or block may extend beyond this size."""
 # A larger batch is not read at once, since its length field may be wrong.
 _UNCHECKED_BYTES_MAX: Final = 16 << 20
-_BOUNDARIES_MAX: Final = 32_768  # 5 MB, for 8 GiB. Further sources are checked in each reading.
+# 5 MB of memory, for 8 GiB of segments. Segments beyond that are verified again in each reading.
+_BOUNDARIES_MAX: Final = 32_768
 # base offset, length, leader epoch, magic, CRC, last offset delta
 _HEADER_FIELDS: Final = Struct(">qiibI2xi")
 
@@ -78,8 +82,10 @@ class ChunkReader:
         self._boundaries: dict[Source, list[_Boundary]] = {}
         self._boundary_count = 0
         self._digests = {source: source.digest for source in job.sources}
-        """The digest of each source. The first reading sets an unknown digest, so that the second
-        reading finds the same batches.
+        """The expected digest (checksum) of each source.
+
+        If it is unknown, the first reading stores the digest that it computes, and the second
+        reading must find the same one.
         """
 
     def read(self, sources: Iterable[Source]) -> Iterator[Chunk]:
@@ -113,7 +119,7 @@ class ChunkReader:
         return os.path.join(self._job.folder, names.segment_name(self.source.base_offset) + suffix)
 
     def _boundaries_of(self, batches: BatchWalker) -> list[_Boundary]:
-        """Return the end of each chunk, or an empty list if the source needs the walk."""
+        """Return the end of each chunk, or an empty list if the source needs the slow walk."""
         boundaries = self._boundaries.get(self.source) or self._block_boundaries()
         if boundaries is None:
             boundaries = self._check_all_batches(batches)
@@ -154,7 +160,7 @@ class ChunkReader:
         boundaries: list[_Boundary] = []
         position = file_crc = digest = 0
         offset = source.base_offset
-        usual_epoch, usual_end = None, 0
+        checked_epoch, checked_epoch_end = None, 0
         while position < source.size:
             data = _read_unchecked(batches, position)
             start, data_size, saved_start = 0, len(data), saved_position - position
@@ -168,10 +174,13 @@ class ChunkReader:
                     return []
                 if crc32c(data[start + ATTRIBUTES_POSITION : end]) != crc:
                     return []
-                if leader_epoch != usual_epoch or base_offset >= usual_end:
+                if leader_epoch != checked_epoch or base_offset >= checked_epoch_end:
                     if not fits_epochs(epochs, leader_epoch, base_offset):
                         return []
-                    usual_epoch, usual_end = leader_epoch, epoch_span(epochs, base_offset)[1]
+                    checked_epoch, checked_epoch_end = (
+                        leader_epoch,
+                        epoch_span(epochs, base_offset)[1],
+                    )
                 if start >= saved_start:
                     if start > saved_start or base_offset != source.base_offset + saved_offset:
                         return []
@@ -190,8 +199,10 @@ class ChunkReader:
         )
 
     def _chunks_from_walk(self, batches: BatchWalker, offset: int) -> Iterator[Chunk]:
-        """Yield the chunks from `offset` on."""
-        for _ in self._walk(batches):  # check the digest first: a reading may end early
+        """Yield the chunks from `offset` on, verifying each batch separately."""
+        # Verify the digest of the whole segment first, because the caller may stop reading before
+        # the end.
+        for _ in self._walk(batches):
             pass
         data = bytearray()
         for batch, header in self._walk(batches):

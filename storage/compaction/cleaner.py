@@ -1,13 +1,17 @@
 """One compaction pass over a log: reads the sealed segments, and writes cleaned ones beside them.
 
-The pass first collects the keys of the dirty part (key_scan.py, latest_offsets.py). It then filters
-all segments up to there (runs.py, filter.py), and merges small ones. Both readings receive only
-checked batches (chunks.py), so damage never decides about a record and never receives a new
-checksum.
+The pass reads the log twice. The *first reading* collects the keys of the *dirty part*, which no
+pass has compacted yet (key_scan.py, latest_offsets.py). The *second reading* filters all segments
+up to the last collected key (runs.py, filter.py), and merges small segments. Both readings receive
+only verified batches (chunks.py). So damaged data never causes the removal of a record, and is
+never rewritten with a valid checksum.
 
-Each cleaned segment is synced and reported.
-The log then puts it in place (swap.py), and may do so while the pass continues. A pass that is
-killed leaves `*.cleaned` files, which the next pass or the next start removes.
+A *mark* identifies a record by one integer: twice its offset, plus one for a tombstone. A *run* is
+a sequence of adjacent whole batches.
+
+Each cleaned segment is synced and reported. The broker then swaps it for its source segments
+(swap.py), and may do so while the pass continues. A pass that is killed leaves `*.cleaned` files,
+which the next pass or the next start removes.
 
 This runs in a separate process (worker.py), and in tests on a file system in memory.
 """
@@ -132,7 +136,7 @@ def _find_latest_offsets(vfs: Vfs, job: CompactionJob, reader: ChunkReader) -> _
     keys_end = known.end_offset
     if keys_end >= min(job.end_offset, job.sources[-1].next_offset) or not job.sort_bytes_max:
         return known
-    del known  # the memory has room for one dictionary
+    del known  # free the first dictionary: the memory limit allows only one
     return _sort_keys(vfs, job, reader, keys_end) or _collect_keys(
         job, reader, KeyMap(job.keys_max), job.dirty_offset
     )
@@ -143,7 +147,8 @@ def _sort_keys(
 ) -> _KnownKeys | None:
     """Sort the keys on the disk.
 
-    Returns None if the disk has no space for keys beyond `keys_end`.
+    `keys_end` is the offset at which the dictionary in memory became full. Returns None if the disk
+    has too little space to reach beyond that offset.
     """
     try:
         keys = SortedKeys(_open_unlinked_file(vfs, job), job.keys_max, job.sort_bytes_max)
@@ -203,10 +208,11 @@ def _marker_type_of(batch: bytes, header: BatchHeader) -> ControlRecordType | No
 
 
 class _SecondReading:
-    """Filters the groups of a pass, in order.
+    """The second reading of a pass: filters each group of source segments, in offset order.
 
-    The first reading has found the latest records of its part. The records before that part are
-    scanned here, and their keys are looked up.
+    For the offsets that the first reading covered, the latest record of each key is already known.
+    The records below those offsets are scanned here, and their keys are looked up to see whether a
+    later record replaces them.
     """
 
     def __init__(self, job: CompactionJob, reader: ChunkReader, known: _KnownKeys) -> None:
@@ -242,7 +248,7 @@ class _SecondReading:
     def _find_marks(self, chunk: Chunk) -> None:
         keys = self._known.keys
         if chunk.base_offset < self._known.first_offset:
-            assert isinstance(keys, KeyMap)  # sorted keys begin with the log
+            assert isinstance(keys, KeyMap)  # SortedKeys always covers the log from its start
             latest = array("Q")
             for chunk_keys, marks in self._scan.keys_in(chunk.data):
                 latest.extend(keys.latest_among(chunk_keys, marks))
@@ -320,7 +326,8 @@ class _SegmentWriter:
         for start, header in iter_headers(data):
             segment.note(header, data[start : start + header.size], self._interval)
             self._offsets.add(header)
-            # An entry without its marker would make readers skip all later records of its producer.
+            # Index an aborted transaction only if its marker is kept. Without the marker, readers
+            # would skip all later records of that producer.
             if aborted and header.last_offset in aborted and header.is_control:
                 segment.transactions.append(aborted[header.last_offset])
         self._pending.clear()

@@ -1,13 +1,19 @@
 """Background compaction: chooses the log that is due, runs a pass, and puts its segments in place.
 
 Two passes can run at a time: one for internal topics and one for all others. So a large topic never
-delays `__consumer_offsets`. Overdue logs come first, then the log with the highest dirty ratio.
-A pass runs in another process. Its results replace their sources one by one.
+delays `__consumer_offsets`. Overdue logs come first, then the log with the highest dirty ratio. A
+pass runs in another process. Each cleaned segment replaces its source segments as soon as it is
+ready.
 
 If a pass fails, the log keeps the segments that were not yet replaced. A retry follows after a
 pause that grows with each failure, and that ends when the topic's settings change. A log with
 damage is left alone until it is repaired. A pass and a repair exclude each other by
 `Rewrites.is_running`.
+
+*Deletions* are tombstones and transaction markers. A pass may remove an expired deletion only if
+the other replicas no longer need it; `DeletionLimits` describes what they allow. The *clean offset*
+is the offset below which the log has been compacted. An `ArchiveHold` covers the records that must
+stay because the archive still needs them.
 """
 
 from __future__ import annotations
@@ -65,7 +71,7 @@ logger = logging.getLogger(__name__)
 
 BACKOFF_MS = 15_000  # log.cleaner.backoff.ms
 DEDUPE_BUFFER_SIZE = 128 << 20  # log.cleaner.dedupe.buffer.size
-_RETRY_MS_MIN = 1_000  # short, since a failure may be transient; doubles with each failure
+_RETRY_MS_MIN = 1_000  # a failure may be transient; the pause doubles each time
 _RETRY_MS_MAX = 3_600_000
 _LOG_CHANGED_MESSAGE = "the log was changed or found damaged meanwhile"
 _LOOKUP_OFFSETS_MIN = 10_000
@@ -74,7 +80,7 @@ _VALIDITY_CHECK_SECONDS = 0.5
 _INTERNAL_MEMORY_DIVISOR = 4  # internal topics have a quarter of the memory for keys
 
 RunJob: TypeAlias = Callable[[CompactionJob], AsyncGenerator[Outcome, None]]
-"""Runs a job elsewhere. Raises OSError if that fails."""
+"""Runs a compaction job, usually in another process. Raises OSError if the job fails."""
 
 
 class Logs(Protocol):
@@ -96,8 +102,9 @@ class _RetryPause(NamedTuple):
 class Compactor:
     """Compacts the logs of a broker.
 
-    `dedupe_buffer_bytes` limits the memory for the keys of both passes together. `limits`
-    returns what the other replicas of a log allow and need. `run_job` replaces the processes.
+    `dedupe_buffer_bytes` limits the memory for the keys of both passes together. `limits` returns
+    what the other replicas of a log allow and need. If `run_job` is given, it runs the jobs instead
+    of the worker processes.
     """
 
     def __init__(
@@ -168,7 +175,8 @@ class Compactor:
                 and (among is None or log in among)
             ]
             log = await self._choose_log(logs)
-            if log is None or (plan := self._plan(log)) is None:  # it may have changed meanwhile
+            # The log may have changed meanwhile.
+            if log is None or (plan := self._plan(log)) is None:
                 return False
             log.rewrites.is_running = True
             try:
@@ -222,7 +230,8 @@ class Compactor:
             _may_compact(log)
             and not log.rewrites.is_running
             and (log not in self._paused or self._paused[log].end_ms <= now_ms)
-            # A log that ends below its removed deletions is an unfinished copy.
+            # If the log ends below deletions that are recorded as removed, it is still being copied
+            # from another replica.
             and log.log_end_offset >= log.deletions.removed.end_offset
         )
 
@@ -246,6 +255,7 @@ class Compactor:
         return log.active_segment.base_offset < wanted_offset <= self._stable_offset(log)
 
     def _stable_offset(self, log: Log) -> int:
+        """Return the offset below which records are committed, decided and free to be compacted."""
         high_watermark = self._logs.high_watermark(log)
         offsets = (
             high_watermark,
@@ -256,10 +266,11 @@ class Compactor:
         return min(offset for offset in offsets if offset is not None)
 
     def _limits_of(self, log: Log) -> DeletionLimits:
-        """Return the limits for a pass, so that it never removes a deletion that it applies.
+        """Return the limits for a pass, lowered so that it removes only deletions below the clean
+        offset.
 
-        Otherwise a replica could copy the record before that pass, and look for its tombstone
-        afterwards.
+        One pass must not remove both a record and the tombstone that deletes it. Otherwise another
+        replica could copy the record before the pass, and find no tombstone after the pass.
         """
         limits = self._limits(log)
         end_offset = 0 if self._logs.hold(log).is_suspended else log.rewrites.clean_offset
@@ -305,7 +316,9 @@ class Compactor:
                 changes = source.changes
                 log.damage.suspect(outcome.base_offset, outcome.end_offset)
                 await log.damage.settled()
-                # The checksums of blocks may have found a smaller cause than a foreign file.
+                # The pass saw intact batches with a wrong digest, which suggests a *foreign* file:
+                # not the one that this log wrote. Set the segment aside only if the check of its
+                # block checksums has not found smaller damage that explains the digest.
                 is_unexplained = outcome.is_foreign and source.is_unchanged(changes)
                 if is_unexplained and source in segments and is_valid():
                     log.rewrites.set_aside(source, outcome.message)
@@ -318,8 +331,9 @@ class Compactor:
                     "the disk has no room to sort them; raise log.cleaner.dedupe.buffer.size"
                 )
             log.deletions.note_pending(outcome.pending)
-            # Sync the renames before the clean offset. Else a power cut could bring back records
-            # whose tombstones no pass applies again.
+            # Sync the renames before storing the clean offset. Otherwise a power cut could bring
+            # back the old segments below that offset, and no later pass would apply their
+            # tombstones again.
             await asyncio.to_thread(log.flush_sealed)
             if log.truncations != truncations or not log.health.usable:
                 raise OSError(_LOG_CHANGED_MESSAGE)
@@ -332,7 +346,8 @@ class Compactor:
             self._pause_after_failure(log)
             if is_valid():  # a truncation is no fault, and damage has its own report
                 self._report_failure(log, error)
-            # Queued steps may still need the files. So may the next start, if a swap has failed.
+            # Keep the unfinished files if queued disk operations may still need them, or if a swap
+            # has failed: the next start may then need them.
             if log.health.usable and not log.writes.has_slow_steps:
                 await asyncio.to_thread(self._discard_unfinished_files, log.folder, plan)
             return
@@ -385,7 +400,8 @@ class Compactor:
         keys_bytes = self._dedupe_buffer_bytes // _INTERNAL_MEMORY_DIVISOR
         if not _is_internal(log):
             keys_bytes = self._dedupe_buffer_bytes - keys_bytes
-        # Old delete horizons expire by the earlier time, and new ones count from the later time.
+        # The two times can differ. Existing delete horizons are compared with the earlier time, and
+        # new horizons are computed from the later time, so no tombstone expires too soon.
         timestamp_ms, expiry_ms = self._clock.timestamp_ms(), expiry_timestamp_ms(self._clock)
         return CompactionJob(
             folder=log.folder,

@@ -1,25 +1,28 @@
 """Decides what compaction keeps of one batch. Pure.
 
-The rules are Kafka's, with KIP-534 for delete horizons:
+A *marker* is the record that commits or aborts a transaction. A batch's *delete horizon* is the
+time after which its tombstones or its marker may be removed (KIP-534). The rules are Kafka's:
 
 - A record stays if no later record has its key.
 - A tombstone stays until the delete horizon of its batch has passed. The first pass that finds the
   tombstone sets the horizon to now + `delete.retention.ms`.
 - A marker gets its horizon when the log has no batch of its transaction. Until the horizon,
   consumers that lag need the marker to learn that the transaction ended.
-- After their horizon, both stay for as long as the `DeletionLimits` of the other replicas demand.
+- After their horizon, tombstones and markers stay for as long as the `DeletionLimits` of the other
+  replicas demand.
 - Records of aborted transactions and records without a key are removed.
 - The base offset, last offset, producer and sequence of a batch never change.
 - A batch without records is removed. The last batch of an active producer keeps its header, because
-  the producer's sequence would otherwise be forgotten. When the producer expires, that header
-  waits for the other replicas.
+  the producer's sequence would otherwise be forgotten. After the producer has expired, that header
+  is removed only when the `DeletionLimits` allow it.
 
 Two rules are Ottla's own:
 
 - A rebuilt batch is read back and compared with the original.
-- A batch is *unreadable* if its codec fails, or if its records are malformed or too large. It stays
-  as it is, and replaces no other record. Its CRC is valid, so no repair would help. All later
-  tombstones stay too: consumers may read a part of the batch, and its deleted keys would return.
+- A batch is *unreadable* if its codec fails, or if its records are malformed or too large. It is
+  kept unchanged, and its keys cause no removal of older records. Its CRC is valid, so no repair
+  would help. All later tombstones stay too: consumers may be able to read a part of the batch, and
+  without the tombstones they would see deleted keys again.
 """
 
 from __future__ import annotations
@@ -112,17 +115,17 @@ class TransactionFilter:
         return False
 
     def _begin_aborted_up_to(self, offset: int) -> None:
-        waiting = self._upcoming_aborted
-        while waiting and waiting[-1].first_offset <= offset:
-            self._aborted[waiting.pop().producer_id] = False
+        upcoming = self._upcoming_aborted
+        while upcoming and upcoming[-1].first_offset <= offset:
+            self._aborted[upcoming.pop().producer_id] = False
 
 
 class BatchFilter:
-    """The filter of one pass.
+    """Applies the rules of compaction to the batches of one pass, in offset order.
 
-    The pass knows the keys from the dirty offset to `keys_end` (exclusive). Records from
-    `keys_end` on all stay, since their later keys are unknown. So do the batches whose base offsets
-    are in `unreadable`.
+    The pass has collected the keys from the dirty offset to `keys_end` (exclusive). All records
+    from `keys_end` on are kept, since it is unknown whether later records replace them. The batches
+    whose base offsets are in `unreadable` are kept too.
     """
 
     __slots__ = (
@@ -183,8 +186,8 @@ class BatchFilter:
         keeps_header = must_stay and (header.is_control or header.producer_id < 0)
         kept = self._apply(batch, header, latest, keeps_header or self._is_last_of_producer(header))
         if kept is None and must_stay:
-            # The empty batch has no producer: it must not open a transaction whose marker other
-            # replicas remove.
+            # The empty batch gets no producer id. With one, it could open a transaction whose
+            # marker the other replicas remove.
             offsets = header.base_offset, header.last_offset
             return empty_batch(*offsets, header.leader_epoch, max_timestamp=header.max_timestamp)
         if kept is batch:
@@ -239,7 +242,10 @@ class BatchFilter:
         return self._rebuild_batch(header, data, spans, self._new_horizon_ms()) if spans else batch
 
     def _removes_deletions(self, header: BatchHeader) -> bool:
-        """Decide whether the batch loses its tombstones or its marker, and note the decision."""
+        """Return whether the batch's tombstones or marker may be removed.
+
+        If so, this updates `removed_offset`. Otherwise it adds the batch to `pending`.
+        """
         horizon_ms = header.delete_horizon_ms
         if (
             horizon_ms is not None
@@ -270,6 +276,7 @@ class BatchFilter:
             )
 
     def _is_last_of_producer(self, header: BatchHeader) -> bool:
+        """Whether the batch's header must stay, so that the state of its producer is not lost."""
         last = self._producers.get(header.producer_id)
         if last is None:
             is_emptied = header.producer_id >= 0 and not header.record_count
@@ -393,7 +400,10 @@ def _bytes_after_timestamp(data: bytes, span: RecordSpan) -> bytes:
 
 
 def standard_marker_type(batch: bytes, header: BatchHeader) -> ControlRecordType | None:
-    """Return the type of a transaction marker, or None if it lacks the coordinators' usual form."""
+    """Return the type of a transaction marker, by a fast match of its bytes.
+
+    Returns None if the marker is not encoded as coordinators usually encode it.
+    """
     match = _STANDARD_MARKER.fullmatch(batch, _RECORD_COUNT_POSITION)
     if match is None or header.attributes & COMPRESSION_MASK:
         return None
@@ -408,7 +418,7 @@ def control_type_of(batch: bytes, header: BatchHeader) -> ControlRecordType | No
     try:
         for record in iter_records(batch, 0, header):
             return control_record_type(record.key)
-    except DecodeError:  # a coordinator wrote the batch like this: keep it, and report no damage
+    except DecodeError:  # the CRC is valid, so it was written like this: keep it, report no damage
         pass
     return None
 

@@ -29,9 +29,9 @@ class Source:
 
 @dataclass(frozen=True, slots=True)
 class LastBatch:
-    """The batch that keeps a producer's state.
+    """Identifies the batch that compaction must keep, so that a producer's state can be rebuilt.
 
-    That is the producer's last data batch, or its last marker if `last_offset` is None.
+    It is the producer's last data batch, or its last transaction marker if `last_offset` is None.
     """
 
     last_offset: int | None
@@ -44,8 +44,9 @@ class CompactionJob:
 
     `sources` begin with the log's first segment. They have no gap, and all lie below the last
     stable offset. An earlier pass has already processed everything below `dirty_offset`.
-    `producers` and `aborted` describe the whole log, the latter in the order of the markers.
-    `timestamp_ms` is the time by which deletions expire. Sizes are in bytes.
+    `producers` and `aborted` describe the whole log. `aborted` is in the order of the abort
+    markers. `timestamp_ms` is the wall time with which the delete horizons of tombstones and
+    markers are compared. Sizes are in bytes.
     """
 
     folder: str
@@ -101,7 +102,7 @@ class CleanedSegment:
     content: SegmentContent
     transactions: TransactionIndexChecksum
     removed_offset: int = 0
-    """The offset after the last expired tombstone or marker that the segment has lost, or 0."""
+    """The offset after the last expired tombstone or marker that the pass removed here, or 0."""
 
     @property
     def entry(self) -> SegmentEntry:
@@ -144,7 +145,8 @@ _OUTCOMES: Mapping[str, type[CleanedSegment] | type[Finished] | type[Damaged]] =
 def encode_outcome(outcome: Outcome) -> str:
     """Return one line of JSON, without the line break."""
     (kind,) = (name for name, outcome_type in _OUTCOMES.items() if outcome_type is type(outcome))
-    # After an upgrade in place, a running older broker starts this worker, and rejects new fields.
+    # Omit fields without a value. After an upgrade in place, a broker of the older release may
+    # still run and start this worker, and that broker rejects unknown fields.
     fields = {name: value for name, value in asdict(outcome).items() if value is not None}
     if isinstance(outcome, CleanedSegment) and not outcome.content.has_blocks:
         fields["content"] = outcome.content[:5]

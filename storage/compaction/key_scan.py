@@ -1,8 +1,11 @@
-"""Finds the keys in chunks of checked batches, without an object for each batch. Pure.
+"""Extracts record keys for compaction from chunks of verified batches. Pure.
 
-The loop over the records only recognizes usual ones. Any other batch is left to
-`read_record_spans`, so that the scan and the filter always agree on which batches are readable. The
-loop decodes varints of one or two bytes itself, since a call for each would double its time.
+For speed, the scan creates no object per batch, and its inner loop parses only well-formed records
+that have a key. A batch with any other record is passed to `read_record_spans`, which the
+compaction filter uses too. So the scan and the filter always agree on which batches are readable.
+The loop decodes varints of one or two bytes inline, since a call for each would double its time.
+
+Each key is returned with the *mark* of its record: twice the offset, plus one for a tombstone.
 """
 
 from __future__ import annotations
@@ -35,7 +38,10 @@ _NULL_LENGTH: Final = 1  # the varint -1
 _VARINT_FIRST_BYTE_VALUES: Final = tuple(
     -(1 << 40) if byte & 1 else (byte & 0x7F) >> 1 for byte in range(256)
 )
-"""The share of a varint's first byte in its value. A negative value fails every later check."""
+"""Maps the first byte of a zigzag varint to its contribution to the value.
+
+A negative varint maps to a huge negative number, so that every later bounds check fails.
+"""
 
 
 class KeyScan:
@@ -61,7 +67,7 @@ class KeyScan:
         self.unreadable = UnreadableBatches()
 
     def keys_in(self, chunk: bytes) -> Iterator[tuple[list[bytes], list[RecordMark]]]:
-        """Yield keys and the marks of their records. Raises as `control_type_of` does."""
+        """Yield keys and the marks of their records. Errors of `control_type_of` propagate."""
         unpack, first_offset, end_offset = _FIELDS.unpack_from, self._first_offset, self._end_offset
         keys: list[bytes] = []
         marks: list[RecordMark] = []
@@ -91,7 +97,8 @@ class KeyScan:
                         keys, marks, decompressed_bytes = [], [], 0
                     try:
                         data = decompress_records(chunk[at:end], attributes)
-                    except DecodeError:  # the second attempt decides
+                    # The slow path retries, and records the batch if it is unreadable.
+                    except DecodeError:
                         self._add_keys_slow_path(chunk[start:end], keys, marks)
                         continue
                     at, stop = 0, len(data)

@@ -4,8 +4,9 @@
 that one pass still compacts the whole log. One pass for each full dictionary would take a time that
 grows with the square of the number of keys.
 
-A record is known by its *mark*: twice its offset, plus one for a tombstone. Marks therefore sort
-like offsets, and the second reading needs no record to find the batches that stay unchanged.
+A record is identified by its *mark*: twice its offset, plus one for a tombstone. Marks therefore
+sort like offsets, and the marks alone show which batches compaction keeps unchanged, without
+parsing their records again.
 
 A long key is stored as a hash of at least 128 bits. If two keys had the same hash, a record would
 be lost. For a billion keys, the odds of that are one in 10^21. (Kafka stores MD5 sums.)
@@ -24,9 +25,10 @@ from crc32c import crc32c
 from storage.vfs import VfsFile, write_all
 
 MEMORY_BYTES_PER_KEY: Final = 208
-"""The peak memory of one entry: 64 for the key, 32 or 48 for the mark, and 90 while the table
-grows. The sorted marks need less than the table has freed by then."""
-_LONG_KEY_SIZE = 31  # the most that fits into 64 bytes
+"""The peak memory of one entry, in bytes: 64 for the key, 32 or 48 for the mark, and 90 while the
+dictionary grows. Sorting the marks afterwards needs less than the dictionary has freed by then.
+"""
+_LONG_KEY_SIZE = 31  # the longest bytes object that fits into 64 bytes of memory
 _HASH_SIZE = 16
 _MARK_SIZE = 8
 _ENTRY_SIZE = _HASH_SIZE + _MARK_SIZE
@@ -46,7 +48,10 @@ class LatestOffsets(Protocol):
     """Finds the last record of each key. It receives the keys of a pass in offset order."""
 
     def put(self, keys: Sequence[bytes], marks: Sequence[RecordMark]) -> int:
-        """Store later marks of some keys, in order. Returns how many of them fit."""
+        """Store each mark as the latest of its key, in order.
+
+        Returns how many of the keys were stored before the space ran out.
+        """
         ...
 
     def latest_marks(self) -> Iterator[RecordMark]:
@@ -93,9 +98,10 @@ def _hash_long_keys(keys: Sequence[bytes]) -> Sequence[bytes]:
 class SortedKeys:
     """An external merge sort in `file`, which grows to at most `file_bytes_max`.
 
-    It must receive every record of the pass, also those of the clean part. Each full
-    dictionary becomes a sorted *run* of (hash, mark). `finish` merges the runs, and sorts the
-    last mark of each hash in the same way. The memory is that of a KeyMap of `keys_max` keys.
+    It must receive every record of the pass, also the records that earlier passes have compacted.
+    Each full dictionary becomes a sorted *run* of (hash, mark). `finish` merges the runs, and sorts
+    the last mark of each hash in the same way. It uses as much memory as a KeyMap of `keys_max`
+    keys.
     """
 
     def __init__(self, file: VfsFile, keys_max: int, file_bytes_max: int) -> None:

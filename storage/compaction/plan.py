@@ -1,4 +1,9 @@
-"""Decides whether a log needs a compaction pass, and over which part (KIP-58, KIP-354). Pure."""
+"""Decides whether a log needs a compaction pass, and over which part (KIP-58, KIP-354). Pure.
+
+The *dirty* part of a log is the part that no pass has compacted yet; it begins at the *clean
+offset*. *Deletions* are tombstones and transaction markers. A replica may remove them only after
+the other replicas have compacted far enough, so one replica can ask another for a pass.
+"""
 
 from __future__ import annotations
 
@@ -49,15 +54,15 @@ def plan_compaction(
     timestamp_ms: int,
     needed_offset: int = 0,
 ) -> CompactionPlan | None:
-    """Plan a pass over a log. Returns None if nothing is new, or if too little is.
+    """Plan a pass over a log. Returns None if no pass is due.
 
     A pass leaves out the active segment, everything at or above the last stable offset, and records
     younger than `min.compaction.lag.ms`. A record older than `max.compaction.lag.ms` makes the log
     due whatever its dirty ratio is.
 
-    A `needed_offset` also makes the log due. Such a pass reads no keys beyond that offset.
-    Otherwise it would find new tombstones there, and the replicas would demand passes of each other
-    without end.
+    `needed_offset` is the result of `offset_for_deletions`. If it is not 0, it also makes the log
+    due. Such a pass reads no keys beyond that offset. Otherwise it would find new tombstones there,
+    and the replicas would demand passes of each other without end.
     """
     sources: list[Source] = []
     clean_bytes = dirty_bytes = 0
@@ -92,7 +97,11 @@ def plan_compaction(
 def offset_for_deletions(
     pending: PendingDeletions, limits: DeletionLimits, *, clean_offset: int, timestamp_ms: int
 ) -> int:
-    """Return how far a pass must reach so that a replica can remove deletions, or 0."""
+    """Return the offset that a pass must reach so that this or another replica can remove
+    deletions.
+
+    Returns 0 if no such pass is needed.
+    """
     if limits.wanted_offset > clean_offset:
         return limits.wanted_offset
     is_agreed = 0 < min(pending.due_offset(timestamp_ms), clean_offset) <= limits.agreed_offset

@@ -1,8 +1,10 @@
-"""Decides what compaction keeps of a chunk, mostly without reading a record. Pure.
+"""Decides which batches of a chunk compaction keeps, mostly without parsing records. Pure.
 
-The marks of the latest records (latest_offsets.py) decide about most batches. A batch is removed if
-it has none of them. It stays if all its records are latest and have a value, and neighbours that
-stay form one *run*. Every other batch goes to the `BatchFilter`, which has the rules.
+The input is the sorted *marks* of all records that are the latest of their key. A mark is twice the
+record's offset, plus one for a tombstone (latest_offsets.py). A batch that contains no latest
+record is removed. A batch is kept unchanged if all its records are latest and none is a tombstone.
+Adjacent kept batches are yielded together, as one *run*. Every other batch is passed to
+`BatchFilter`, which implements the full rules.
 """
 
 from __future__ import annotations
@@ -49,15 +51,15 @@ class RunFilter:
         self._marks, self._mark = marks, next(marks, _NO_MARK)
 
     def apply(self, chunk: Chunk, *, may_be_unreadable: bool) -> Iterator[Buffer]:
-        """Yield what stays, as runs of whole batches. Raises as `BatchFilter.apply` does."""
+        """Yield the retained batches, as runs. Errors of `BatchFilter.apply` propagate."""
         batches, data, unpack = self._batches, chunk.data, _FIELDS.unpack_from
         marks, mark, last_offsets = self._marks, self._mark, self._last_offsets
-        usual_epoch, keys_end = self._leader_epoch, self._keys_end
+        current_epoch, keys_end = self._leader_epoch, self._keys_end
         # The last batch must stay, since it marks where the segment ends and the next one begins.
         # The first batch of a leader epoch must stay too. A copy of this log learns the epochs from
         # the batches, and needs them to find where an absent replica has diverged.
         segment_last = self._segment_end - 1
-        usual_end = 0 if may_be_unreadable else min(segment_last, keys_end)
+        fast_path_end = 0 if may_be_unreadable else min(segment_last, keys_end)
         run_start = end = removed = kept = 0
         size = len(data)
         while end < size:
@@ -68,31 +70,33 @@ class RunFilter:
             end = start + length + LENGTH_OVERHEAD
             last_offset = base_offset + delta
             last_mark = last_offset * 2 + 1
-            is_usual = last_offset < usual_end and leader_epoch == usual_epoch and count
-            if attributes & (CONTROL_BIT | TRANSACTIONAL_BIT) and is_usual:
+            is_fast_path = last_offset < fast_path_end and leader_epoch == current_epoch and count
+            if attributes & (CONTROL_BIT | TRANSACTIONAL_BIT) and is_fast_path:
                 if attributes & CONTROL_BIT:
-                    is_usual = False
+                    is_fast_path = False
                 elif batches.transactions.is_aborted(producer_id, last_offset):
-                    is_usual = mark > last_mark  # marks never keep an aborted batch
-            if mark > last_mark and is_usual and last_offset not in last_offsets:
+                    is_fast_path = (
+                        mark > last_mark
+                    )  # an aborted batch with marks needs the full rules
+            if mark > last_mark and is_fast_path and last_offset not in last_offsets:
                 if run_start < start:
                     yield data[run_start:start]
                 run_start = end
                 removed += count
                 continue
-            latest, values = [], 0
+            latest, value_count = [], 0
             while mark <= last_mark:
                 latest.append(mark >> 1)
-                values += not mark & 1
+                value_count += not mark & 1
                 mark = next(marks, _NO_MARK)
-            if (is_usual and values == count) or base_offset >= keys_end:
+            if (is_fast_path and value_count == count) or base_offset >= keys_end:
                 if attributes & TRANSACTIONAL_BIT:
                     batches.producers_with_kept_batches.add(producer_id)
                 kept += count
                 continue
             batch = data[start:end]
-            must_stay = last_offset == segment_last or leader_epoch != usual_epoch
-            usual_epoch = leader_epoch
+            must_stay = last_offset == segment_last or leader_epoch != current_epoch
+            current_epoch = leader_epoch
             rest = batches.apply(batch, read_header(batch), set(latest), must_stay=must_stay)
             if rest is not batch:
                 if run_start < start:
@@ -102,6 +106,6 @@ class RunFilter:
                     yield rest
         if run_start < size:
             yield data[run_start:]
-        self._mark, self._leader_epoch = mark, usual_epoch
+        self._mark, self._leader_epoch = mark, current_epoch
         batches.records_before += removed + kept
         batches.records_after += kept

@@ -1,4 +1,4 @@
-"""Remembers the batches whose keys a pass could not read. Pure."""
+"""Remembers the batches whose keys a compaction pass could not read. Pure."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ BATCHES_MAX: Final = 100_000
 class UnreadableBatches:
     """The batches that a pass must keep, by their base offsets.
 
-    A codec may fail in the first reading only, for example if memory is short. The second reading
-    would then find records that are not known as the latest of their keys, and remove them.
+    A pass reads the log twice: first to collect the latest record of each key, then to filter.
+    Decompression may fail only the first time, for example if memory is short. The batch's keys are
+    then not collected, and without this set the filter would remove its records as outdated.
     """
 
     __slots__ = ("_base_offsets", "_offsets", "_overflow_range")

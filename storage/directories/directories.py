@@ -1,9 +1,11 @@
 """Locks the log directories of a broker, writes their stop marks and tracks their free space.
 
-The checkpoints are in the first usable directory. Each directory's mark (marks.py) names the LMDB
-environment that holds the checkpoints of its logs. Checkpoints from any other environment are
-dropped: they may date from before a truncation, and their recovery point would lie above what is
-synced (SAFETY.md, rule 17).
+A directory's *mark* is a small file that records whether the broker is running, has stopped
+cleanly, or saw the disk fail (marks.py). The *checkpoints* (recovery points, leader epochs and
+more) are stored in one LMDB database, the *environment*, in the first usable directory. Each mark
+contains the id of the environment that has the checkpoints of the directory's logs. Checkpoints
+from any other environment are dropped: they may date from before a truncation, and their recovery
+point would lie above what is synced (SAFETY.md, rule 17).
 """
 
 from __future__ import annotations
@@ -60,13 +62,13 @@ class Directories:
         self._running_marks: dict[LogDirectory, bytes] = {}
         self._checkpoints_error: str | None = None
         self.tracks_used_logs = False
-        """Whether the cluster has finalized the level of `used-logs` and of resume offsets."""
-        self.wants_manifests = self.wants_block_checksums = False
-        """Whether the cluster has finalized the levels at which logs have manifests and block
-        checksums.
+        """Whether the finalized `metadata.version` enables the `used-logs` file and resume offsets.
         """
+        self.wants_manifests = self.wants_block_checksums = False
+        """Whether the finalized `metadata.version` enables log manifests, and block checksums."""
         self._meta_lock = threading.Lock()
-        self._copy_counts: Counter[LogDirectory] = Counter()  # what `choose_for_copy` has chosen
+        # The number of unplanned copies that `choose_for_copy` has placed in each directory.
+        self._copy_counts: Counter[LogDirectory] = Counter()
         self._broker_epoch = -1
         self._mark_lock = threading.Lock()  # one mark at a time, whichever thread writes it
 
@@ -131,15 +133,17 @@ class Directories:
             if directory.offline and directory.running:
                 directory.running = False
                 self.mark(directory, MarkState.FAILED)
-        home = self._checkpoints_directory
-        if home is not None and home.offline:
+        checkpoints_directory = self._checkpoints_directory
+        if checkpoints_directory is not None and checkpoints_directory.offline:
             self._checkpoints_directory = None
-            self.checkpoints.abandon(OSError(errno.EIO, home.failure, home.path))
+            self.checkpoints.abandon(
+                OSError(errno.EIO, checkpoints_directory.failure, checkpoints_directory.path)
+            )
 
     def note_stop(self, timestamp_ms: int) -> None:
-        """Note the broker epoch and the time of the stop in the checkpoints.
+        """Store the broker epoch and the time of the stop in the checkpoints.
 
-        Call this before their last commit.
+        Call this before the last commit of the checkpoints.
         """
         for directory in self.all:
             if directory.running:
@@ -154,7 +158,10 @@ class Directories:
             _log.error("%s could not be marked %s: %s", directory.path, state.value, error)
 
     def scrub(self, directory: LogDirectory) -> list[str]:
-        """Repair the directory's own files from memory, and return the paths of the damaged files.
+        """Check meta.properties and the mark, rewrite them if damaged, and return the damaged
+        paths.
+
+        If the directory contains the checkpoints, their file is rewritten from memory too.
 
         Blocks. Raises OSError if the disk fails.
         """
@@ -262,7 +269,11 @@ class Directories:
         return measured
 
     def maintain_free_space(self, directory: LogDirectory) -> None:
-        """Refill the ballast files. On a full disk, make the file system count freed space instead.
+        """Refill the ballast: filler files that are deleted when an essential write needs their
+        space.
+
+        If the disk is full, this instead makes the file system commit its deletions, so that it
+        reports their space as free.
 
         Blocks. A directory gets no ballast if it has no reserve, or if it was removed.
         """
@@ -303,8 +314,9 @@ class Directories:
     def choose_for_copy(self, planned_id: Uuid | None) -> LogDirectory:
         """Choose the directory for a copy of another broker's log, preferably the planned one.
 
-        Without a plan the size is unknown, so each directory receives copies in proportion to its
-        free space. Raises KAFKA_STORAGE_ERROR if all directories are offline.
+        `planned_id` is the directory that the controller has planned, if any. Without a plan, the
+        log's size is unknown, so each directory receives copies in proportion to its free space.
+        Raises KAFKA_STORAGE_ERROR if all directories are offline.
         """
 
         def rank(directory: LogDirectory) -> tuple[bool, bool, bool, int]:

@@ -1,4 +1,9 @@
-"""A log directory: how its last process stopped, and whether the directory still works."""
+"""The state of one log directory: how its last process stopped, and whether it still works.
+
+The directory's *mark* is the file `stop.mark`, which says `running`, `clean` or `failed`
+(marks.py). The *checkpoints* of its logs (recovery points, leader epochs and more) are stored
+outside the logs, in an LMDB database called the *environment*.
+"""
 
 from __future__ import annotations
 
@@ -40,8 +45,9 @@ class LogDirectory:
     A disk fault takes the directory offline until the process restarts. A full disk only prevents
     appends (`free_space`).
 
-    Each append reads `appendable` and `is_full_or_stuck`, so they are fields. Every change of their
-    causes computes them again, in any thread, under `health_lock`.
+    Each append reads `appendable` and `is_full_or_stuck`, so they are plain fields instead of
+    properties. They are recomputed whenever one of their inputs changes, in any thread, under
+    `health_lock`.
     """
 
     __slots__ = (
@@ -100,21 +106,24 @@ class LogDirectory:
         self.appendable = False
         """Whether logs may change: the directory is online, and its mark says `running`."""
         self.is_full_or_stuck = False
-        """Whether the directory keeps its records, but is unable to store more at present."""
-        # The broker epoch of the previous process that used the directory. The controller compares
-        # it.
+        """Whether the disk is full or a write is stuck.
+
+        Stored records remain, but no more can be added at present.
+        """
+        # The broker epoch of the previous process that used the directory, from the mark. The
+        # controller compares it with the epoch that it has stored.
         self.last_broker_epoch = last_broker_epoch
         # A sync failed in the last run: the page cache may hold data that never reaches the disk.
         self.suspect = suspect
-        # The environment that holds, or held, the checkpoints of this directory's logs. It is None
-        # if that is unknown.
+        # The id of the environment that holds, or held, the checkpoints of this directory's logs.
+        # It is None if that is unknown.
         self.checkpoints_id = checkpoints_id
         # Whether the checkpoints of the directory's logs are missing or out of date.
         self.checkpoints_lost = False
         # Whether the checkpoints were written before the clean stop that the mark records.
         self.has_older_checkpoints = False
         self.has_manifests = False  # whether meta.properties says that the logs use manifests
-        self.has_blocks = False  # whether it says that they use block checksums
+        self.has_blocks = False  # whether meta.properties says that they use block checksums
         self.used_logs: UsedLogs | None = None  # None if the start could not read the directory
         self._running = False
         self.failure: str | None = None
@@ -124,7 +133,9 @@ class LogDirectory:
         self.incoming = IncomingCopies()
         self.losses = RecentLosses()
         self.open_segments = OpenSegments()
-        self.cut_paths: dict[str, None] = {}  # the `*.cut` files of logs; the scrubber prunes it
+        # The `*.cut` files, which keep the truncated ends of damaged logs. The scrubber prunes this
+        # set.
+        self.cut_paths: dict[str, None] = {}
         self.damage_count = 0  # damaged ranges and files that this process has found here
         self.writer = DirectoryWriter()
         # The broker sets these from the writer's samples: how long a write takes, and whether a
@@ -132,7 +143,7 @@ class LogDirectory:
         self.delay_ms = 0
         self._is_stuck = False
         self.is_cordoned = False  # cordoned.log.dirs names it, so it receives no new logs
-        self.is_hanging = False  # a write just before the opening of logs did not end in time
+        self.is_hanging = False  # a test write before the logs were opened timed out
         self.set_free_space(free_space or FreeSpace(path))
 
     @property
@@ -183,7 +194,8 @@ class LogDirectory:
             self.is_full_or_stuck = self.free_space.full or self._is_stuck
             appendable = self._running and self.failure is None
             if appendable != self.appendable:
-                # Other threads treat an unusable log in an appendable directory as damaged.
+                # Update the logs before `appendable` becomes True. Another thread that saw an
+                # unusable log in an appendable directory would treat the log as damaged.
                 self.appendable = False
                 for log in [*self._logs]:
                     log.update_usable()
@@ -203,7 +215,9 @@ class LogDirectory:
             _log.error("log directory %s is offline: %s", self.path, error)
 
     def check_not_hanging(self) -> None:
-        """Raise DiskFull if opening a log here would hold up the opening of all others."""
+        """Raise DiskFull if the disk hangs, since opening a log here would block the opening of all
+        other logs.
+        """
         if self.is_hanging:
             raise DiskFull(f"the disk of log directory {self.path} does not finish its writes")
 

@@ -1,7 +1,7 @@
 """Finds, creates and renames the folders of logs in the log directories.
 
-A folder belongs to the topic whose id is in its partition.metadata. The folder's name alone proves
-nothing (SAFETY.md, rule 4).
+A folder belongs to the topic whose id is in its partition.metadata. The folder's name is not
+enough, because a topic can be deleted and created again under the same name (SAFETY.md, rule 4).
 """
 
 from __future__ import annotations
@@ -108,7 +108,11 @@ class Folders:
         )
 
     def list_partition_ids(self, directory: LogDirectory) -> Iterator[tuple[Uuid, int]]:
-        """Yield (topic id, partition) of each folder that is in use or kept, if it has an id."""
+        """Yield (topic id, partition) of each folder that has a topic id.
+
+        This covers the folders of live logs, and those that are kept so that a deleted topic can be
+        restored.
+        """
         for name in self._vfs.listdir(directory.path):
             if (kept := names.parse_kept(name)) is not None:
                 _, partition, kept_topic_id = kept
@@ -195,8 +199,7 @@ class Folders:
         """Create the folder and its partition.metadata.
 
         This does not sync them: the first flush of the log does. Until then a power cut may remove
-        the folder or its partition.metadata. Such a cut loses only records that were not synced
-        either.
+        the folder or its partition.metadata. That loses only records that were not synced either.
         """
         folder = self.path(directory, topic, partition)
         self._vfs.mkdirs(folder)
@@ -206,7 +209,8 @@ class Folders:
                 self._vfs.open(path, OpenMode.CREATE_NEW), marks.partition_metadata_text(topic_id)
             )
         except OSError:
-            # The deletion of the topic would not remove a folder that lacks the topic id.
+            # Remove the folder here. It lacks the topic id, so deleting the topic would leave it
+            # behind.
             with contextlib.suppress(OSError):
                 if not self.has_records(folder):
                     self._vfs.rmtree(folder)
@@ -239,9 +243,9 @@ class Folders:
         )
 
 
-# The folders of logs that were set aside, because their leader lacked committed records.
-#
-# They stay until an operator removes them (SAFETY.md, rule 22), and are a problem until then.
+# A log's folder is renamed to end in -diverged if the log had committed records that its leader
+# lacked. Such a folder stays until an operator removes it (SAFETY.md, rule 22), and the broker
+# reports it as a problem until then.
 
 
 class DivergedFolders:
@@ -273,7 +277,8 @@ class DivergedFolders:
     def forget_removed(self) -> None:
         """Forget the folders that an operator has removed. Blocks.
 
-        A disk that fails or is unmounted does not prove a removal.
+        If the disk fails or is unmounted, its folders only seem to be gone, so they are not
+        forgotten.
         """
         for directory, known in self.by_directory().items():
             if known and not (directory.offline or directory.is_hanging):

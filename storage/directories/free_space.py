@@ -1,15 +1,15 @@
 """How many bytes may still be appended to a log directory: the disk's free space above a reserve.
 
-Free space is measured each second. It is measured again when the appends since then have used it
-up. An append therefore costs only one subtraction and one comparison:
+Free space is measured each second. It is measured again when appends have used up the space of the
+last measurement. An append therefore costs only one subtraction and one comparison:
 
-free_space.left -= size
+    free_space.left -= size
     if free_space.left < 0:
         free_space.recheck(size)
 
-The reserve is space for writes that must not fail: indexes, checkpoints, marks, and pages that
-the kernel has not yet written. A full disk is not a failure of the directory. Appends are refused
-until there is space again, and everything else continues (SAFETY.md, rule 18).
+The reserve is space for writes that must not fail: indexes, checkpoints, the stop mark, and pages
+that the kernel has not yet written. A full disk is not a failure of the directory. Appends are
+refused until there is space again, and everything else continues (SAFETY.md, rule 18).
 """
 
 from __future__ import annotations
@@ -80,9 +80,11 @@ class FreeSpace:
 
     @property
     def lacking_bytes(self) -> int:
-        """How much a full directory has to free before it accepts appends again.
+        """How many bytes a full directory must free before it accepts appends again.
 
-        It needs more than the reserve, or the first batch would fill it again."""
+        The free space must exceed the reserve by a margin. Otherwise the first batch would make the
+        directory full again.
+        """
         return max(0, self.reserve + max(self.reserve // 4, RESUME_BYTES_MIN) - self.free)
 
     def measure(self) -> int:
@@ -118,7 +120,7 @@ class FreeSpace:
         raise self.error()
 
     def refused(self) -> DiskFull:
-        """Note that the disk has refused a write, and return the error to raise."""
+        """Mark the directory as full because a write has failed, and return the error to raise."""
         if self._measure is not None:
             with contextlib.suppress(OSError):
                 self.free = self._measure()

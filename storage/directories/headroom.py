@@ -1,4 +1,4 @@
-"""How much can still be stored on a disk, and whether that is too little. Pure.
+"""Computes a disk's *headroom*: the bytes and inodes that producers can still add. Pure.
 
 A disk is *low* if less than a tenth of its bytes or inodes is left. On a large disk a tenth is
 plenty, so the limit is capped: a laptop with 40 GB of 500 GB free is not low.
@@ -32,9 +32,9 @@ class Headroom:
     """The free bytes above the reserve. Negative if a part of the reserve is used."""
     reserve_bytes: int = 0
     incoming_bytes: int = 0
-    """What moves, and replicas that catch up, still have to copy to this disk."""
+    """The bytes that partition moves and catching-up replicas still have to copy to this disk."""
     accepted_bytes: int = 0
-    """All bytes that have counted as incoming since the start of the process."""
+    """The running total of all bytes that were ever added to `incoming_bytes` in this process."""
 
     @property
     def left_bytes(self) -> int:
@@ -60,7 +60,7 @@ class Headroom:
         return bool(self.capacity.size_bytes and (self.lacking_bytes or self.lacking_inodes))
 
     def describe(self) -> str:
-        """Return what a low disk has left, as a clause whose subject is the disk."""
+        """Describe what a low disk has left, as text such as "has only 1 GB of 20 GB free"."""
         parts = []
         if self.lacking_bytes:
             size = bytes_text(self.capacity.size_bytes)
@@ -78,7 +78,7 @@ def _low_threshold(total: int, amount: int) -> int:
 
 
 class IncomingCopies:
-    """The sizes that the unfinished copies in one log directory will reach.
+    """Tracks the replicas that are being copied into one log directory, and their final sizes.
 
     Only the event loop's thread uses it.
     """

@@ -1,10 +1,11 @@
-"""Reads how a broker of Apache Kafka left its log directory, and what it had synced.
+"""Reads from Apache Kafka's log directory whether its broker stopped cleanly, and what was synced.
 
     .kafka_cleanshutdown               exists only after a clean stop
     recovery-point-offset-checkpoint   version "0", a count, then a line for each log:
                                        topic, partition, recovery point
 
-As Ottla does, Kafka truncates a log above its recovery point, and rebuilds the indexes there.
+Like Ottla, Kafka recovers only the part of a log above its recovery point: it truncates invalid
+data there, and rebuilds the indexes.
 """
 
 from __future__ import annotations

@@ -11,11 +11,12 @@ raised if a newer release wrote one. They are replaced as a whole. On a full dis
 overwritten in place instead. A power cut cannot leave half of that write, since the mark fills
 exactly one sector, padded with empty lines.
 
-The mark is `running` before the first append. It becomes `clean` only after every log of the
-directory was synced. It becomes `failed` after a failed sync, because the page cache may then show
-data that never reaches the disk. A mark that cannot be read counts as an unclean stop.
-`checkpoints.id` names the environment that holds the checkpoints of this directory's logs. The
-checkpoints in any other environment are out of date.
+The file `stop.mark` is called the *mark*. Its state is set to `running` before the first append. It
+becomes `clean` only after every log of the directory was synced. It becomes `failed` after a failed
+sync, because the page cache may then show data that never reaches the disk. A mark that cannot be
+read counts as an unclean stop. `checkpoints.id` identifies the *environment*: the LMDB database
+that stores the checkpoints of this directory's logs. The checkpoints in any other environment are
+out of date.
 """
 
 from __future__ import annotations
@@ -105,7 +106,8 @@ def meta_text(meta: MetaProperties) -> bytes:
 def is_foreign(vfs: Vfs, directory: str, directory_id: Uuid) -> bool:
     """Whether the directory was removed, or another directory has its path.
 
-    An id that differs in a few bytes is damaged. Another directory's id differs in nearly all.
+    Directory ids are random, so another directory's id differs from `directory_id` in nearly all
+    bytes. If at most half of the bytes differ, this is the same directory with a damaged file.
     """
     try:
         values = _parse_properties(read_file(vfs, os.path.join(directory, names.META_PROPERTIES)))
@@ -118,10 +120,11 @@ def is_foreign(vfs: Vfs, directory: str, directory_id: Uuid) -> bool:
 
 
 def repair(vfs: Vfs, path: str, content: bytes, is_ours: Callable[[], bool] = lambda: True) -> bool:
-    """If the file on the disk lacks a value of `content`, write `content` and return True.
+    """Rewrite a property file if it lacks a value of `content`. Returns whether it was rewritten.
 
-    `is_ours` is asked while the file is open, and the write goes to that open file. So it never
-    reaches another file that has taken the path. A missing file stays missing.
+    `is_ours` returns whether the file still belongs to the caller. It is called while the file is
+    open, and the write goes to that open file. So the write cannot hit another file that has
+    replaced it at the same path. A missing file is not created.
     """
     equals = ":" if path.endswith(names.PARTITION_METADATA) else "="
     try:
@@ -192,7 +195,9 @@ def write_mark(
 ) -> bytes:
     """Write the mark durably, and return its content.
 
-    This works even on a full disk if the directory has a mark."""
+    This works even on a full disk if the directory already has a mark, which is then overwritten in
+    place.
+    """
     path = os.path.join(directory, names.STOP_MARK)
     values = {
         "version": str(FORMAT_VERSION),

@@ -16,8 +16,10 @@ from storage import names
 from storage.vfs import OpenMode, Vfs, is_cached
 
 LOGS_PER_SAMPLE: Final = 32
-"""One log is sampled to see whether this many logs are cached. Advice about cached files would only
-cost time.
+"""The logs are handled in groups of this size.
+
+If the first log of a group is in the page cache, the whole group is skipped, since preloading
+cached files only costs time.
 """
 SEGMENT_FILES_MAX: Final = 8
 """The most files preloaded for one log: the newest two segments with their indexes and checksums.

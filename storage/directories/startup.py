@@ -140,7 +140,8 @@ def _open_directory(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDi
     )
     directory.mount_point = vfs.mount_point(path)
     directory.has_manifests, directory.has_blocks = meta.has_manifests, meta.has_blocks
-    # The checkpoints of a directory that has been used are stored under its former identity.
+    # If a used directory has lost meta.properties, it has just received a new id. Its checkpoints
+    # are stored under the former id, and cannot be found.
     directory.checkpoints_lost = is_new and broker_epoch is not None
     directory.used_logs = UsedLogs(vfs, path, meta.directory_id)
     directory.used_logs.load(keeps_unsynced=state is not StopState.UNCLEAN)
@@ -148,6 +149,9 @@ def _open_directory(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDi
 
 
 def _free_bytes(vfs: Vfs, directory: LogDirectory) -> int:
-    """Return what will be free once the queued batches are written, and note the capacity."""
+    """Return the bytes that will be free once the queued batches are written.
+
+    This also updates `free_space.capacity`.
+    """
     directory.free_space.capacity = vfs.capacity_of(directory.path)
     return max(vfs.free_bytes(directory.path) - directory.writer.unwritten_bytes, 0)

@@ -1,18 +1,20 @@
 """The file `used-logs`: which logs of a directory have received records (SAFETY.md, rule 62).
 
-A folder cannot report its own absence, and the checkpoints learn of a record only seconds later.
-A log therefore gets an entry in this file before its first batch is written. That costs one write
-without a sync, which survives a crash of the process.
+The file lets a broker detect that the whole folder of a log has vanished, so that it does not serve
+an empty log in its place. The checkpoints cannot do that alone, because they are written only
+seconds after a record. A log therefore gets an entry in this file before its first batch is
+written. That costs one write without a sync, which survives a crash of the process.
 
-A power cut may remove a folder that was never synced, which is an ordinary lost tail. So an entry
-counts after a power cut only if it is marked as synced. It gets that mark after its folder's sync.
+A power cut may remove a folder that was never synced. That is the ordinary loss of unsynced
+records, and no damage. After a power cut, an entry is therefore valid only if its flag "is synced"
+is set. The flag is set once the log's folder has been synced.
 
 The file exists from `metadata.version` 31 on. It is an array of slots, big endian:
 
     topic id (16) | partition uint32 | offset int64 | is synced uint8 | padding (3) | crc32c uint32
 
-The CRC also covers the directory's id. A slot with a wrong CRC is free, so a damaged or foreign
-file claims nothing.
+The CRC also covers the directory's id. A slot with a wrong CRC is treated as free. So a damaged
+slot, or a file copied from another directory, never makes a log look lost.
 """
 
 from __future__ import annotations
@@ -49,7 +51,7 @@ class UsedLogs:
     """The entries of one directory, by (topic id, partition).
 
     Any thread may call the methods, and all but `first_offset` block. A failed write is only
-    logged: the checkpoints soon know the log too, and a full disk must not stop a deletion.
+    logged: the checkpoints soon record the log too, and a full disk must not stop a deletion.
     """
 
     def __init__(self, vfs: Vfs, directory_path: str, directory_id: Uuid) -> None:
@@ -64,13 +66,14 @@ class UsedLogs:
         self._has_warned = False
         self._lock = threading.Lock()
         self.is_enabled = False
-        """Whether logs get new entries, because the cluster has finalized the level."""
+        """Whether logs get new entries: true once `metadata.version` 31 is finalized."""
 
     def load(self, *, keeps_unsynced: bool) -> None:
         """Read the file. Raises OSError if the disk fails.
 
-        Without `keeps_unsynced`, this erases the entries whose folders a power cut may have
-        removed. The next start might not know of that power cut.
+        `keeps_unsynced` is False after a possible power cut. Entries that are not flagged as synced
+        are then erased from the file. Otherwise a later start, which does not know of the power
+        cut, would report their folders as lost.
         """
         if not self._vfs.exists(self._path):
             return
@@ -89,7 +92,7 @@ class UsedLogs:
                 self._free(position, is_durable=False)
 
     def first_offset(self, key: _Key) -> int | None:
-        """Return an offset of the last batch that the log has received while it was empty.
+        """Return the offset that `note_first_batch` last stored for the log.
 
         Returns None if the log has no entry.
         """

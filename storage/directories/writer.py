@@ -1,15 +1,16 @@
 """The threads that change the files of one log directory, so that the event loop never waits.
 
-Work goes to a thread in *rounds*. A round has every log that changed while the round before ran,
-so the cost of waking a thread is shared by all appends of that time. A round begins at the end of a
-turn of the loop, a few turns later under load (GATHER_LOOP_TURNS), or at once for a lone append
-(`write_if_alone`).
+Each log has a queue of *steps*, such as a write or a truncation. The queues are passed to a thread
+in *rounds*. A round contains every log that changed while the previous round ran, so many appends
+share the cost of waking the thread. A *turn* is one iteration of the event loop. A round normally
+begins at the end of the current turn. Under load it begins a few turns later (GATHER_LOOP_TURNS),
+and for a single append it begins at once (`write_if_alone`).
 
     thread       runs
     small        batches and new segments of logs that have little to write
-    large        those of the other logs, up to ROUND_BYTES_MAX of each in a round
+    large        batches of the other logs, up to ROUND_BYTES_MAX per log and round
     changes      truncations, removals and other steps that sync or take long
-    write-back   requests to the kernel to write what has gathered (write_queue.py)
+    write-back   requests to the kernel to write dirty pages to the disk (write_queue.py)
 
 The threads start with their first work. Until `run` is called, and after it has ended, a log runs
 its queue itself: tools and the start of a broker need no event loop.
@@ -57,14 +58,16 @@ GATHER_MS: Final = 4
 """The longest time for which a round gathers small appends.
 
 While many small appends arrive together, a round waits for further turns of the loop until a turn
-adds nothing, within GATHER_LOOP_TURNS and this time. The loop never sleeps for that. A round and
-its replication cost several times as much as an append.
+adds nothing, within GATHER_LOOP_TURNS and this time. The loop never sleeps for that. Gathering pays
+off because a round and its replication cost several times as much as an append.
 """
 ROUNDS_UNTIL_UNCROWDED: Final = 4
 _SEMAPHORE_INCREMENT: Final = (1).to_bytes(8, sys.byteorder)
 ROUND_BYTES_MAX: Final = 1024 * 1024
 BEHIND_BYTES: Final = 16 * 1024 * 1024
-"""With more unwritten bytes, a producer's request waits before it is appended."""
+"""With more unwritten bytes than this, the writer *is behind*: produce requests wait before they
+append.
+"""
 BEHIND_WAIT_MS_MAX: Final = 3_000
 UNWRITTEN_BYTES_MAX: Final = 128 * 1024 * 1024
 """With more unwritten bytes than this, appends are refused."""
@@ -72,10 +75,13 @@ BURST_PAUSE_MS: Final = 100
 BURST_WRITE_BACKS_MAX: Final = min(memory_bytes() // 32, 1 << 30) // WRITE_BACK_BYTES
 """The most write-backs that are deferred during a burst.
 
-Three directories then stay near a tenth of the memory, at which Linux begins its own write-back.
+With three directories, the dirty pages then stay near a tenth of the memory, at which Linux begins
+its own write-back.
 """
 TICK_MS: Final = 1_000
-"""How often an idle disk is probed, and how often a step is retried after a shortage."""
+"""How often an idle disk is probed, and how often a step is retried after a shortage of descriptors
+or memory.
+"""
 
 
 class WritableLog(Protocol):
@@ -108,8 +114,9 @@ class WorkerThread:
     for small writes therefore runs on the event loop's core, and the loop yields that core to it.
     The loop gets the core back as soon as the job has ended or waits for the disk.
 
-    That thread is woken by a system call, during which the loop does not hold the interpreter's
-    lock. A queue would wake it only to wait for that lock, at the cost of four more switches.
+    The thread for small writes is woken by a write to a semaphore, and the loop releases the GIL
+    during that system call. If a queue woke the thread, it would first have to wait for the GIL,
+    which costs four more context switches.
     """
 
     def __init__(self, name: str) -> None:
@@ -127,8 +134,9 @@ class WorkerThread:
             return
         if self._current_core is not None and self._current_core() != self._core:
             self._core = move_to_this_core(self._thread, self._core)
-        # If the thread removes this item, it has finished while the loop yields, and the loop calls
-        # `done` directly. If the loop removes it first, the thread schedules `done`.
+        # The two threads race to remove this item, which determines who calls `done`. If the worker
+        # removes it, the job ended while the loop was yielding, and the loop calls `done` directly.
+        # If the loop removes it first, the worker schedules `done` later.
         yielding = [True]
         self._jobs.put((job, done, yielding))
         semaphore.write(_SEMAPHORE_INCREMENT)
@@ -144,7 +152,10 @@ class WorkerThread:
         return self._semaphore
 
     def _yield_to_thread(self, yielding: list[bool]) -> bool:
-        """Return whether the job has ended meanwhile. If not, the thread reports its end."""
+        """Yield the core to the thread, and return whether the job has ended meanwhile.
+
+        If it has not, the thread schedules `done` when the job ends.
+        """
         for _ in range(0 if self._core is None else YIELDS_MAX):
             os.sched_yield()
             if not yielding:
@@ -162,7 +173,7 @@ class WorkerThread:
                 job := self._jobs.get()
             ):
                 self._run(*job)
-                del job  # it would keep its logs open during the wait
+                del job  # the reference would keep the job's logs open during the wait
 
     def _run(
         self, job: Callable[[], object], done: Callable[[], object], yielding: list[bool]
@@ -239,7 +250,9 @@ class _RoundRunner(Generic[T]):
         """Calls of `add` for the round that is gathering."""
         self._gather_turns = gather_turns
         self._crowded_rounds = 0
-        """How many more rounds of one item it takes until an item counts as alone."""
+        """After a round with several items, this many rounds with one item must pass before
+        `start_if_alone` starts a round at once again.
+        """
 
     def add(self, item: T) -> None:
         self.waiting[item] = None
@@ -257,10 +270,11 @@ class _RoundRunner(Generic[T]):
     def _end_turn(self) -> None:
         if self._add_count > 1 or self._crowded_rounds or self.waiting:
             self._gather()
-        else:  # a lone item, whose round has begun
+        else:  # a single item, whose round `start_if_alone` has already begun
             self._add_count = 0
 
     def _gather(self, added_before: int = 0, turns: int = 0, ends_ms: int = 0) -> None:
+        """Start the round, or wait one more turn if appends keep arriving (see GATHER_MS)."""
         if self._add_count > 1:
             self._crowded_rounds = ROUNDS_UNTIL_UNCROWDED
         if self._crowded_rounds and self._add_count > added_before and turns < self._gather_turns:
@@ -312,9 +326,10 @@ class _RoundRunner(Generic[T]):
 class _WriteBack:
     """Decides when written bytes move from the page cache to the disk.
 
-    Write-back begins at once, except during a *burst*, in which large appends wait for each other.
-    Write-back would slow those by a sixth. During a burst, it writes only what exceeds
-    BURST_WRITE_BACKS_MAX. The rest follows when no append has waited for BURST_PAUSE_MS.
+    Write-back begins at once, except during a *burst*, in which large appends queue up behind each
+    other. Write-back would slow those appends by a sixth. During a burst, write-backs are therefore
+    deferred, up to BURST_WRITE_BACKS_MAX of them. The deferred ones run when no append has waited
+    for BURST_PAUSE_MS.
     """
 
     def __init__(self, worker: Worker, clock: Clock, crashed: asyncio.Future[None]) -> None:
@@ -363,12 +378,13 @@ class DirectoryWriter:
         self.unwritten_bytes = 0
         self.is_behind = False
         self.is_overloaded = False
-        # Each directory has its own part, so that a disk that hangs does not stop the others.
+        # Each directory has its own share of the memory budget, so that a disk that hangs does not
+        # stop the others.
         share_bytes = budget.bytes_for(BufferKind.UNWRITTEN) // budget.log_directories
         self._share_bytes = max(share_bytes, 2 * BEHIND_BYTES)
         self._meters = (DelayMeter(), DelayMeter())
         self.syncs = DelayMeter()
-        """Measures the syncs that producers wait for. The caller of those syncs uses it."""
+        """Measures the syncs that producers wait for. The code that runs those syncs updates it."""
         self._logs_to_retry: dict[WritableLog, None] = {}
         self._progress = asyncio.Event()
         self._small: _RoundRunner[WritableLog]
@@ -406,7 +422,7 @@ class DirectoryWriter:
     async def responds(self, delay_ms_max: int) -> bool:
         """Whether a small write ends within `delay_ms_max`.
 
-        A running write counts from its start.
+        If a write is already running, the time is measured from the start of that write.
         """
         if not self.is_running:
             return True
@@ -442,8 +458,8 @@ class DirectoryWriter:
         self._meters, self.is_running = (self._small.meter, self._large.meter), True
         try:
             while not (await asyncio.wait([crashed], timeout=TICK_MS / 1000))[0]:
-                repeated, self._logs_to_retry = self._logs_to_retry, {}
-                for log in repeated:
+                logs_to_retry, self._logs_to_retry = self._logs_to_retry, {}
+                for log in logs_to_retry:
                     self.submit(log)
                 if not self._small.is_busy:
                     self._small.start()
@@ -465,7 +481,7 @@ class DirectoryWriter:
             log.writes.counted_bytes <= INLINE_WRITE_BYTES_MAX
             and self.unwritten_bytes <= BEHIND_BYTES
         ):
-            self._small.add(log)  # `_on_round_finished` passes on what that thread leaves
+            self._small.add(log)  # `_on_round_finished` resubmits any steps that are left
         else:
             self.submit(log)
 
@@ -514,7 +530,7 @@ class DirectoryWriter:
         self._update_unwritten_bytes(writes)
         log.note_written()
         if (file := writes.write_back_file) is not None:
-            writes.write_back_file = None  # it would keep the file open
+            writes.write_back_file = None  # the reference would keep the file open
             self._write_back.add(file)
         if writes.shortage is not None:
             self._logs_to_retry[log] = None

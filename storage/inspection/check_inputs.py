@@ -25,11 +25,11 @@ class CheckOptions:
 
 @dataclass(frozen=True, slots=True)
 class DirectoryFacts:
-    """What a log directory shows about all its logs."""
+    """The facts about a log directory that apply to all its logs."""
 
     stop: StopState | None
-    """How the directory was last stopped, or None if unknown. A running broker counts as just
-    killed.
+    """How the directory was last stopped, or None if unknown. If a broker is running, this is
+    PROCESS_CRASH, because the files look as if it had just been killed.
     """
     in_use: bool
     has_manifests: bool = False

@@ -17,8 +17,9 @@ from storage.vfs import OpenMode, Vfs
 def committed_records(vfs: Vfs, source: str, from_offset: int) -> Iterator[Record]:
     """Yield the records from `from_offset` on, except those of transactions that did not commit.
 
-    `source` is a log's folder, or a `.cut` file. Raises ConfigError if the folder has no segments.
-    If there is damage, raises DumpError after the last record before it.
+    `source` is a log's folder, or a `.cut` file (the truncated end of a damaged log). Raises
+    ConfigError if the folder has no segments. If there is damage, raises DumpError after the last
+    record before it.
     """
     paths = (
         [source] if source.endswith(names.CUT_SUFFIX) else _segment_paths(vfs, source, from_offset)

@@ -134,7 +134,10 @@ class Comparison:
 
 
 GroupKeyFunction: TypeAlias = Callable[[LogReport], tuple[str, int] | None]
-"""Returns the partition that a log is compared as, or None to leave the log out."""
+"""Returns a grouping key for a log, or None to leave the log out.
+
+Logs with the same key are compared as replicas of one partition.
+"""
 
 
 def group_by_topic_id(log: LogReport) -> tuple[str, int] | None:

@@ -1,4 +1,4 @@
-"""Checks log directories: their identity, how they were last stopped, and every log in them."""
+"""Checks log directories for `ottla log verify`: their identity, their last stop, and every log."""
 
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ def _check_log(
             stored = _load_stored_log(vfs, log, directory, stores)
             try:
                 report = LogCheck(vfs, log, facts, stored, options, progress).run()
-            except FileNotFoundError:  # an index has gone with its segment
+            except FileNotFoundError:  # the broker has deleted a segment and its index meanwhile
                 if stopped_cleanly or not tries_left:
                     raise
                 continue
@@ -165,7 +165,8 @@ def _load_stored_log(
 ) -> StoredCheckpoints | None:
     """Return what the checkpoints contain about a log, or None if there are no checkpoints."""
     topic_id = marks.read_partition_metadata(vfs, log.path)
-    # A folder that was set aside has no topic. The checkpoints describe the log that replaced it.
+    # A folder that was renamed out of use (-damaged, -stray, …) has no topic name. Its checkpoints
+    # are not loaded, because they describe the log that replaced it.
     if not stores or directory.directory_id is None or not log.topic:
         return None
     if topic_id is None:

@@ -45,8 +45,9 @@ def dump_file(
 ) -> Iterator[Row]:
     """Yield the rows of one file. Its suffix decides how it is read.
 
-    `max_rows` limits the rows. If `records` is set, it counts only those of records. Raises
-    DumpError if the file is damaged or of another kind, and OSError if the disk fails.
+    `max_rows` limits the rows. If `records` is set, only the rows of records count towards the
+    limit. Raises DumpError if the file is damaged or of another kind, and OSError if the disk
+    fails.
     """
     suffix = os.path.splitext(path)[1]
     if suffix == names.CUT_SUFFIX:

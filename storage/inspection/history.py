@@ -1,4 +1,8 @@
-"""Rebuilds the state of a log from its batches, and compares it with the checkpoints. Pure."""
+"""Rebuilds a log's producer state and leader epochs from its batches, for `ottla log verify`.
+
+This rebuilt state is the log's *history*. It is compared with the producer snapshots and leader
+epochs in the checkpoints. Pure.
+"""
 
 from __future__ import annotations
 
@@ -19,9 +23,9 @@ def snapshot_faults(
     """Yield where a snapshot contradicts the log.
 
     `rebuilt` comes from the batches between `first_offset` and the snapshot's offset. A difference
-    is no fault if the log cannot prove it. That holds for batches below `first_offset`, for
-    producers that have expired, and for batches that compaction removed. After a compaction, the
-    remaining batches may have an older epoch, or begin later.
+    is not reported if the log lacks the data to confirm it. This applies to batches below
+    `first_offset`, for producers that have expired, and for batches that compaction removed. After
+    a compaction, the remaining batches may have an older epoch, or begin later.
     """
     for producer_id, stored in snapshot.items():
         logged = rebuilt.get(producer_id)
@@ -50,7 +54,11 @@ def snapshot_faults(
 def _open_transactions_match(
     stored: Producer, logged: Producer, first_offset: int, *, compacted: bool
 ) -> bool:
-    """Whether both have the same open transaction. In the log, it may begin later."""
+    """Whether the snapshot (`stored`) and the log (`logged`) have the same open transaction.
+
+    In the log, the transaction may begin later, if its first batches were deleted or compacted
+    away.
+    """
     stored_offset, log_offset = stored.transaction_first_offset, logged.transaction_first_offset
     if stored_offset is None or stored_offset == log_offset:
         return stored_offset == log_offset
@@ -60,7 +68,7 @@ def _open_transactions_match(
 
 
 def _last_batches_match(stored: Producer, logged: Producer, first_offset: int) -> bool:
-    """Whether the last batches match.
+    """Whether the snapshot and the log agree on the producer's last batches.
 
     A producer that expired and returned has fewer batches in the snapshot.
     """
@@ -80,7 +88,10 @@ def _batch_summaries(producer: Producer, first_offset: int) -> list[tuple[int, i
 
 
 class LogHistory:
-    """Receives all batches of a log in order. The first segment begins at `first_offset`."""
+    """Rebuilds the producers and leader epochs of a log, whose batches it receives in order.
+
+    The first segment begins at `first_offset`.
+    """
 
     def __init__(self, first_offset: int, snapshots: Mapping[int, ProducerState | None]) -> None:
         self._first_offset = first_offset
@@ -100,10 +111,10 @@ class LogHistory:
     def note(
         self, header: BatchHeader, data: Buffer, *, compacted: bool
     ) -> tuple[Marker | None, AbortedTransaction | None]:
-        """Note the next batch. Returns its marker, and the transaction that the marker aborts.
+        """Apply the next batch. Returns its marker, and the transaction that the marker aborts.
 
-        A transaction is unknown if all its records were removed, by compaction or with old
-        segments. Raises DecodeError if a control batch contains an invalid marker.
+        The transaction is None if all its records were removed, by compaction or with old segments.
+        Raises DecodeError if a control batch contains an invalid marker.
         """
         self.check_snapshots(header.base_offset, compacted=compacted)
         if header.leader_epoch > self.last_epoch:

@@ -92,7 +92,7 @@ class _AscendingEntries:
         self.next = None
 
     def finish(self) -> int | None:
-        """Read all other entries. Returns the position of the first of them, or None."""
+        """Read the remaining entries. Returns the position of the first of them, or None."""
         first = None if self.next is None else self.next[0]
         while self.next is not None:
             self.advance()
@@ -145,7 +145,8 @@ class OffsetIndexCheck:
 
 
 class TimeIndexCheck:
-    """Checks that every entry names the batch with the largest timestamp so far, both ascending.
+    """Checks that every entry points to the batch with the largest timestamp so far, both
+    ascending.
 
     With `exact`, the entry must have the last offset of that batch. Kafka before 4.0 wrote the
     offset of the record itself, or the end of all batches that were appended together.
@@ -199,8 +200,8 @@ class TransactionIndexCheck:
     """Checks that the entries match the transactions that the segment's markers abort, in order.
 
     Only markers below `end_offset` (exclusive) are checked, or all if it is None: above the
-    recovery point the file may be out of date. A transaction that began below `first_known` is
-    unknown.
+    recovery point the file may be out of date. `first_known` is the first offset whose batches were
+    read. An entry for a transaction that began below it cannot be fully checked.
     """
 
     def __init__(
@@ -226,8 +227,8 @@ class TransactionIndexCheck:
             self._report(0, f"the transaction aborted at offset {found.last_offset} has no entry")
             return
         at, stored = entry
-        # If the start of the log was deleted, transactions that were open there are only partly
-        # known.
+        # After compaction, or if the start of the log was deleted, the first batches of the
+        # transaction may be gone. The entry may then begin earlier than the log shows.
         is_match = stored == found
         if compacted or self._first_known_offset:
             is_match = (
@@ -239,7 +240,10 @@ class TransactionIndexCheck:
             self._report(at, f"the entry {_format_entry(stored)} should be {_format_entry(found)}")
 
     def check_abort_without_records(self, producer_id: int, marker_offset: int) -> None:
-        """Note an abort marker whose transaction has no records left. It may have an entry."""
+        """Check an abort marker whose transaction has no records left.
+
+        An entry for it is optional.
+        """
         entry = self._advance_to_marker(marker_offset)
         if entry is not None and entry[1].producer_id != producer_id:
             self._report(entry[0], f"the marker at offset {marker_offset} has another producer id")

@@ -7,7 +7,7 @@ these exceptions:
 - if the last record of a key is a tombstone, one replica may have removed it
   (`delete.retention.ms`);
 - if a key has a record above that offset, the record below it may have been removed;
-- records of aborted transactions and markers do not count.
+- transaction markers and the records of aborted transactions are ignored.
 
 Keys are stored as 16-byte digests, at most `KEYS_MAX` at a time. A log with more keys is read
 several times, each time for another part of the keys.
@@ -143,7 +143,7 @@ def _last_records(
 
 
 def _is_aborted(ranges: Sequence[tuple[int, int]], offset: int) -> bool:
-    """Whether `offset` is in one of the ranges of one producer. They ascend without an overlap."""
+    """Whether `offset` is in one of a producer's ranges, which are sorted and disjoint."""
     number = bisect_right(ranges, offset, key=itemgetter(0)) - 1
     return number >= 0 and offset <= ranges[number][1]
 

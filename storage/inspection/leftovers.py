@@ -1,4 +1,8 @@
-"""Finds files that do not belong to a log, and what the next start does with them. Pure."""
+"""Classifies *leftovers* for `ottla log verify`: files that are no part of a live log. Pure.
+
+Each leftover gets a severity, and a sentence that says what the next start of the broker does with
+it.
+"""
 
 from __future__ import annotations
 

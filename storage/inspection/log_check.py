@@ -1,8 +1,12 @@
 """Checks one log's folder: its batches, its indexes, and its checkpoint.
 
 One pass reads all segments in the order of their offsets (segment_scan.py). A fault below the
-recovery point is an error. Above it, recovery's verdict (verdicts.py) decides between an error and
-a warning. Without checkpoints and a manifest, every fault is an error.
+recovery point is an error. Above it, the severity depends on the *verdict*: how the broker's
+recovery would classify those offsets at its next start, for example as torn or damaged
+(verdicts.py). Without checkpoints and a manifest, every fault is an error.
+
+The *manifest* is the file in a log's folder that lists its segments. The *checkpoints* store the
+recovery point, the leader epochs and a copy of the manifest outside the log.
 """
 
 from __future__ import annotations
@@ -31,8 +35,8 @@ from storage.vfs import Vfs
 class LogCheck:
     """The check of one log. Raises NewerFormat, and OSError if the disk fails or the log is gone.
 
-    `stored` is None if there are no checkpoints. It may know nothing about this log, if the log is
-    new or its checkpoint was lost.
+    `stored` is None if there are no checkpoints. Its fields are empty if the log is new or its
+    checkpoint was lost.
     """
 
     def __init__(
@@ -71,7 +75,8 @@ class LogCheck:
             stored.is_unclean or marker_files.has_unclean_marker(file_names)
         ):
             stop = StopState.UNCLEAN
-        # Only the checkpoints distinguish a lost manifest from a log that is not imported yet.
+        # If the manifest file is absent, only the checkpoints tell whether it was lost, or whether
+        # the log never had one because it is not imported yet.
         is_known = self._stored is not None or directory.checkpoints_lost
         is_sealed = stop is StopState.CLEAN and directory.has_manifests
         return RecoveryContext(

@@ -7,6 +7,9 @@ There are three severities:
 - WARNING: a state that a crash or a working broker may leave. The message says what the next start
   does about it.
 - INFO: useful to know, but no fault.
+
+A *verdict* is the way in which the broker's recovery would classify a range of offsets at its next
+start, for example as intact, torn or damaged.
 """
 
 from __future__ import annotations
@@ -67,7 +70,9 @@ class LogVerdict:
     size: int | None = None
 
     def covers(self, position: int) -> bool:
-        """Whether the verdict concerns this byte of its file. A range may have no bytes left."""
+        """Whether the verdict concerns this byte of its file. A verdict of size 0 covers the byte
+        at its own position.
+        """
         if self.position is None or position < self.position:
             return False
         return self.size is None or position < self.position + max(self.size, 1)
@@ -158,7 +163,7 @@ class LogReport:
     gaps: int = 0  # places where offsets are missing between two batches
     thinned: int = 0  # batches with fewer records than offsets
     manifest_generation: int | None = None  # None without a manifest
-    trust: LogTrust = LogTrust.SOUND  # as the manifest and the whole files show
+    trust: LogTrust = LogTrust.SOUND  # judged from the manifest and file list, not from batches
     verdicts: list[LogVerdict] = field(default_factory=list)  # ascending
     findings: Findings = field(default_factory=Findings)
 

@@ -1,4 +1,7 @@
-"""Formats the rows of a dump as lines of text or as JSON objects. Pure."""
+"""Formats the rows of `ottla log dump` as text or JSON, and reads the rows of `--checkpoints`.
+
+A *row* is a dictionary whose `type` says what it describes (dump.py).
+"""
 
 from __future__ import annotations
 

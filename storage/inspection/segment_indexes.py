@@ -1,4 +1,9 @@
-"""Compares the three indexes of one segment with its batches while these are read."""
+"""Compares the three indexes of one segment with its batches while these are read.
+
+This is a part of `ottla log verify`. The *index point* is an offset in a log's checkpoint. The
+indexes of segments that end at or below it are synced, and a starting broker uses them. It rebuilds
+the indexes of all later segments, so a fault in those is only a warning.
+"""
 
 from __future__ import annotations
 
@@ -191,7 +196,8 @@ class SegmentIndexes:
             faults.more += 1
 
     def _add_transaction_fault(self, position: int | None, message: str) -> None:
-        # Unlike the others, this index is as durable as the log, up to the recovery point.
+        # Always an error: unlike the other indexes, this one is synced with the log, up to the
+        # recovery point.
         path = self._stem + names.TRANSACTION_INDEX_SUFFIX
         self._add_fault(Severity.ERROR, path, message, position=position)
 

@@ -1,4 +1,11 @@
-"""Reads the segments of one log once, in the order of their offsets, and checks each batch."""
+"""Reads the segments of one log once, in the order of their offsets, and checks each batch.
+
+This is a part of `ottla log verify`. A *fault* is anything wrong with a batch. A *verdict* is the
+way in which the broker's recovery would classify those bytes at its next start, for example as torn
+or damaged (verdicts.py). The *history* is the producer state and the leader epochs that are rebuilt
+from the batches read so far (history.py). In this file, `following` is the base offset of the next
+segment, or None for the last segment.
+"""
 
 from __future__ import annotations
 
@@ -40,8 +47,8 @@ _GAPS_EXAMINED_MAX = 64  # per segment, since each gap costs a decompression
 class SegmentScan:
     """The pass over the batches of one log. It adds its findings and counts to `report`.
 
-    It owns the position of the pass, and what the batches before that position show: the next
-    offset, the `history` of epochs and producers, and the verdicts on the current segment.
+    It tracks what the batches read so far imply: the next offset, the `history` of epochs and
+    producers, and the verdicts on the current segment.
     """
 
     def __init__(
@@ -71,10 +78,10 @@ class SegmentScan:
         )
         """Whether a compaction without a manifest was interrupted while it replaced segments."""
         self._previous_batch: tuple[str, StoredBatch] | None = (
-            None  # the path and batch of the last batch
+            None  # the last batch that was read, and the path of its file
         )
         self._bad_batches: Callable[[], list[LogVerdict]] = list  # of the current segment
-        self._unreported: list[LogVerdict] = []  # the bad batches that no fault has named
+        self._unreported: list[LogVerdict] = []  # verdicts that no finding mentions yet
         self._final_verdict: LogVerdict | None = None  # the verdict that ends the log early
 
     def run(
@@ -132,9 +139,11 @@ class SegmentScan:
         for verdict in self._unreported:
             self._report.add_verdict(verdict)
         if self._final_verdict is None and len(report.verdicts) == verdict_count:
-            is_other = content not in (None, self._verdicts.content_of(base_offset))
-            if is_other and (other := self._verdicts.digest_mismatch_verdict(base_offset)):
-                self._report.add_verdict(other)
+            has_other_content = content not in (None, self._verdicts.content_of(base_offset))
+            if has_other_content and (
+                mismatch := self._verdicts.digest_mismatch_verdict(base_offset)
+            ):
+                self._report.add_verdict(mismatch)
             else:
                 report.verdicts.append(
                     self._verdicts.intact_verdict(base_offset, self._next_offset)
@@ -144,7 +153,11 @@ class SegmentScan:
     def _read_segment(
         self, path: str, file: VfsFile, size: int, base_offset: int, following: int | None
     ) -> SegmentContent | None:
-        """Return the content of the bytes that the manifest describes, or None if it is unknown."""
+        """Check the batches and indexes of one segment.
+
+        Returns the size and checksums of the part of the file that the manifest describes. Returns
+        None if the manifest describes none, or if less than that part could be read.
+        """
         report = self._report
         # During a pending swap, some of the indexes are already the new files.
         indexes = SegmentIndexes(
@@ -270,7 +283,7 @@ class SegmentScan:
     def _report_gap_between_segments(self, size: int, following: int) -> None:
         """Report that a segment of `size` bytes ends before the next one begins.
 
-        Only Kafka's compaction does that.
+        Kafka's compaction leaves such gaps. Ottla's does not, so in Ottla's logs they are faults.
         """
         path = self._verdicts.path_of(following)
         if self.has_interrupted_swap or not (self._checkpoint or self._verdicts.has_manifest):
@@ -341,7 +354,8 @@ class SegmentScan:
         if self._final_verdict is not None:
             return []
         judged = self._verdicts.judge_batches(file, size, base_offset, following, leader_epoch)
-        # A start closes the gap that another program's compaction has left after a segment.
+        # A verdict of size 0 is a gap after the segment. In a log that another program wrote, its
+        # compaction left that gap, and a start closes it, so the verdict is dropped.
         is_ottla_log = self._checkpoint is not None or self._verdicts.has_manifest
         verdicts = [verdict for verdict in judged if is_ottla_log or verdict.size != 0]
         if verdicts and verdicts[-1].end_offset is None:
@@ -358,7 +372,7 @@ class SegmentScan:
         return None if verdicts and verdicts[-1] is self._final_verdict else self._final_verdict
 
     def _report_fault_at(self, path: str, position: int, offset: int, message: str) -> None:
-        """Report a fault at the current end of the log."""
+        """Report a fault in the current segment, with the verdict on the byte at `position`."""
         self._report_fault(self._verdict_at(position), path, position, offset, message)
 
     def _report_fault(

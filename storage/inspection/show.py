@@ -1,4 +1,8 @@
-"""Formats reports and comparisons as text for people. Pure."""
+"""Formats the results of `ottla log verify` as text for people. Pure.
+
+A *finding* is one error, warning or note. A *verdict* is the way in which the broker's recovery
+would classify a range of offsets at its next start, for example as intact, torn or damaged.
+"""
 
 from __future__ import annotations
 

@@ -1,9 +1,11 @@
 """Reads the checkpoints of a log directory without a lock, and without creating a file.
 
-LMDB reads the last committed state. Its lock file has a table of readers, which needs write access.
-Without it, a broker could reuse pages of a state that is two commits old. Each read here is
-therefore a separate transaction, far shorter than the five seconds between commits. Each read also
-opens the environment again, so that it does not matter if the map grows meanwhile.
+The checkpoints are an LMDB database (an *environment*). An LMDB reader normally registers in the
+lock file, so that the writer does not reuse the pages that it reads. That needs write access, so
+this reader does not register. A running broker may then overwrite the pages of a state that is two
+commits old. Each read here is therefore a separate transaction, far shorter than the five seconds
+between commits. Each read also opens the environment again, so that it does not matter if the map
+grows meanwhile.
 """
 
 from __future__ import annotations
@@ -124,7 +126,7 @@ class StoredCheckpoints:
                 snapshots[offset] = None if data is None else ProducerState.decode(data)
             except DecodeError:
                 snapshots[offset] = None
-        if None in snapshots.values():  # the broker may also have removed some meanwhile
+        if None in snapshots.values():  # unreadable snapshots may just have been removed
             remaining = set(checkpoints.snapshot_offsets(key))
             snapshots = {o: s for o, s in snapshots.items() if s is not None or o in remaining}
         return cls(

@@ -1,7 +1,11 @@
-"""Predicts what recovery would decide about a log at the next start, and changes nothing.
+"""Predicts for `ottla log verify` what recovery would do with a log at the next start.
 
-A start also knows whether the partition has other replicas. This module assumes that it has, and
-names what the only replica does differently.
+A *survey* is what recovery reads from a log's folder: its files, and the manifest that lists its
+segments. A *verdict* is recovery's classification of a file or a range of offsets, such as intact,
+torn or damaged. `_NEXT_START_TEXTS` says what follows from each. Nothing is changed on the disk.
+
+Recovery acts differently if the partition has no other replica, which this tool cannot know. It
+assumes that there are other replicas, and its texts add what happens to an only replica.
 """
 
 from __future__ import annotations
@@ -48,8 +52,8 @@ _ONLY_REPLICA_TEXT: Final = "the only replica serves what it has"
 def take_stable_survey(vfs: Vfs, folder: str, circumstances: RecoveryContext) -> FolderSurvey:
     """Return a survey during which no running broker has changed the folder.
 
-    A broker writes the manifest before it changes a listed file. So a survey counts if the next one
-    finds the same manifest and the same segments.
+    A broker writes the manifest before it changes a listed file. So a survey is consistent if the
+    next survey finds the same manifest and the same segments.
     """
     previous: FolderSurvey | None = None
     for _ in range(_SURVEYS_MAX):
@@ -86,7 +90,9 @@ class VerdictPredictor:
         self._entries = {entry.base_offset: entry for entry in self.judgement.manifest.segments}
 
     def path_of(self, base_offset: int) -> str:
-        """Return the path of a segment's file. During a pending swap, it ends in `.cleaned`."""
+        """Return the path of a segment's file. It ends in `.cleaned` if a crash interrupted the
+        swap of a compacted segment.
+        """
         path = os.path.join(self._folder, names.segment_name(base_offset) + names.LOG_SUFFIX)
         return path + names.CLEANED_SUFFIX * self.is_swapped(base_offset)
 
@@ -120,7 +126,8 @@ class VerdictPredictor:
                 next_start = (
                     f"{_RECOPY_TEXT}, unless the leader has deleted them; {_ONLY_REPLICA_TEXT}"
                 )
-        if finding.end_offset is not None and not manifest.segments:  # before the first file
+        # Offsets are missing before the first file.
+        if finding.end_offset is not None and not manifest.segments:
             path, base_offset = self._folder, max(base_offset, manifest.start_offset)
             if self._circumstances.stop is not StopState.CLEAN:
                 severity = Severity.WARNING  # a crash can lose the record of a deletion
@@ -132,8 +139,10 @@ class VerdictPredictor:
 
     @property
     def _lost_end_text(self) -> str:
-        alone = _ONLY_REPLICA_TEXT if self.has_manifest else "the only replica stays closed"
-        return f"{_RECOPY_TEXT}; {alone}"
+        only_replica_text = (
+            _ONLY_REPLICA_TEXT if self.has_manifest else "the only replica stays closed"
+        )
+        return f"{_RECOPY_TEXT}; {only_replica_text}"
 
     def intact_verdict(self, base_offset: int, end_offset: int) -> LogVerdict:
         path, verdict = self.path_of(base_offset), Verdict.INTACT

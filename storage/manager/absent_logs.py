@@ -6,8 +6,12 @@
     had only an unsynced folder at a power cut   creates a new one
     had records                                  creates none until the loss is accepted
 
-After an accepted loss, the new log has a *resume offset*, which lies above all lost records. Groups
-may have committed any lower offset, so the leader assigns none of those again.
+After an accepted loss, the new log has a *resume offset*, which lies above all lost records.
+Consumer groups may have committed any lower offset, and would skip new records that reused such an
+offset. The leader therefore assigns new offsets from the resume offset on.
+
+Whether a log had records is known from its checkpoints, and from the directory's file `used-logs`
+(directories/used_logs.py).
 """
 
 from __future__ import annotations
@@ -53,10 +57,14 @@ class AbsentLogs:
         return None
 
     def refusal(self, directory: LogDirectory, name: str, key: LogKey) -> LogDamaged:
-        """Return the error for the lost log `name`, and remember the loss for later starts."""
-        if directory.used_logs is not None:  # a power cut must not excuse the absence
+        """Return the error for the lost log `name`, and record the loss for later starts."""
+        # Flag the entry as synced. Otherwise a start after a power cut would drop it, and create an
+        # empty log.
+        if directory.used_logs is not None:
             directory.used_logs.note_synced((key.topic_id, key.partition))
-        if not directory.can_detect_short_logs:  # a later start may follow a clean stop
+        # Record that the log's end is not known exactly. After a clean stop, a later start would
+        # otherwise trust the checkpoints.
+        if not directory.can_detect_short_logs:
             self._checkpoints.note_unclean(key, True)
         return LogDamaged(
             f"the folder {name} is missing from {directory.path}, although the log had records "
@@ -75,12 +83,14 @@ class AbsentLogs:
             if resume_offset and self._directories.tracks_used_logs:
                 self._checkpoints.note_resume_offset(key, resume_offset)
         if accepts_loss:
-            self._checkpoints.try_commit()  # the entries below may be the only other evidence
+            # Commit the resume offset before the `used-logs` entries are removed: they may be the
+            # only other trace of the lost records.
+            self._checkpoints.try_commit()
         for directory, _ in keys:
             directory.remove_from_used_logs((topic_id, partition), is_durable=True)
 
     def commit_pending_removal(self, topic_id: Uuid, partition: int) -> None:
-        """Commit the checkpoints if the disk still has those of a forgotten log. Blocks.
+        """Commit the removal of a forgotten log's checkpoints, if it is still pending. Blocks.
 
         Call this before a new log is created. After a crash, recovery would otherwise compare the
         new log with the old checkpoints.
@@ -102,7 +112,8 @@ class AbsentLogs:
 
     def _had_records(self, directory: LogDirectory, key: LogKey) -> bool:
         checkpoint = self._checkpoints.log(key)
-        # A high watermark also counts unsynced records, but a manifest proves a synced folder.
+        # A high watermark also covers unsynced records, which a power cut may remove with their
+        # folder. Use it only if the log has a manifest, which implies that the folder was synced.
         has_synced_folder = self._checkpoints.manifest(key) is not None
         end_offset = self._known_end_offset(directory, key, with_high_watermark=has_synced_folder)
         return end_offset > (checkpoint.log_start_offset if checkpoint else 0)
@@ -120,7 +131,7 @@ class AbsentLogs:
         )
 
     def _end_offset_max(self, directory: LogDirectory, key: LogKey) -> int:
-        """Return an offset that the log's end has not passed, or 0 if nothing is known of it."""
+        """Return an upper bound for the end offset of the lost log, or 0 if nothing is known."""
         end_offset = self._known_end_offset(directory, key)
         is_exact = directory.can_detect_short_logs and not self._checkpoints.is_unclean(key)
         if end_offset and not is_exact:

@@ -1,4 +1,9 @@
-"""Schedules the time-based work on logs: retention, segment rolls and producer expiry."""
+"""Schedules the time-based work on logs: retention, segment rolls and producer expiry.
+
+Each directory has an *agenda* (agenda.py) with the next deadline of each log, so only the logs that
+are due are visited. A log's *hold* (`ArchiveHold`) covers the records that retention must keep,
+because the archive still needs them.
+"""
 
 from __future__ import annotations
 

@@ -7,8 +7,9 @@ A log reports two kinds of events, each with one dictionary operation:
     changed     Anything else: a roll, a sync, new settings, a failure. The log is then *watched*,
                 and visited in each round, until it is checkpointed and has no work left.
 
-Work that comes due with time has `Deadlines`. An event makes a log due at once, and the next visit
-computes a new one. Only `changed` may be used outside the event loop's thread.
+Housekeeping (housekeeping.py) runs one *round* each second. Time-based work, such as retention, is
+tracked in `Deadlines`. An event makes a log due at once, and the next visit computes the log's new
+deadline. Only `changed` may be used outside the event loop's thread.
 """
 
 from __future__ import annotations
@@ -76,6 +77,7 @@ class ProducerCount:
         self._counts: dict[Log, int] = {}
 
     def count(self, log: Log) -> None:
+        """Update `total` with the current number of producers in `log`, if it may be outdated."""
         if log in self.uncounted:
             self.forget(log)
             self._counts[log] = len(log.producers)
@@ -98,7 +100,7 @@ class HousekeepingSchedule:
         self.changed: dict[Log, None] = {}
         self.watched: dict[Log, None] = {}
         self.failed: dict[Log, None] = {}
-        """Logs whose replicas may not know yet that they are offline."""
+        """Logs that have failed, and whose replica objects may not have been notified yet."""
         self.active_paths: dict[Log, str] = {}
         """The file of each log's active segment."""
         self.recent_paths: dict[Log, str] = {}
@@ -110,7 +112,8 @@ class HousekeepingSchedule:
         self.producers = Deadlines()
         """The deadlines for the expiry of producers.
 
-        They exclude `producer.id.expiration.ms`, which may change at any time.
+        Each is the time at which the log's longest idle producer was last seen.
+        `producer.id.expiration.ms` is not added, because that setting may change at any time.
         """
         self.replays: ReplayBacklog[Log] = ReplayBacklog()
         self.producer_entries = ProducerCount()
@@ -123,8 +126,8 @@ class HousekeepingSchedule:
         """
         if self.appended:
             self._note_activity(self.appended)
-            synced = filter(attrgetter("config.has_flush_limit"), self.appended)
-            self.watched.update(dict.fromkeys(synced))
+            logs_with_flush_limit = filter(attrgetter("config.has_flush_limit"), self.appended)
+            self.watched.update(dict.fromkeys(logs_with_flush_limit))
             self.appended.clear()
         if self.changed:
             for log in reversed([self.changed.popitem()[0] for _ in range(len(self.changed))]):

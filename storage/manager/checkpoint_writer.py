@@ -1,4 +1,9 @@
-"""Notes the checkpoints of open logs, and writes them in a thread of their own."""
+"""Collects the checkpoints of open logs, and writes them in a dedicated thread.
+
+To *note* a checkpoint is to buffer it in memory, and a *commit* writes all buffered checkpoints
+(checkpoints/cache.py). A *watched* log is one that housekeeping visits in each of its rounds
+(agenda.py).
+"""
 
 from __future__ import annotations
 
@@ -33,7 +38,8 @@ class CheckpointWriter:
     def note(self, log: Log) -> None:
         """Note the checkpoint of a log, and stop watching the log if it has no work left."""
         if self._logs.is_open(log):  # the checkpoint of a deleted log must not come back
-            # A replica that nobody reads would otherwise remember every transaction.
+            # Reads normally drop the finished transactions from the producer state. Without this
+            # call, they would pile up on a replica that nobody reads.
             log.producers.forget_decided(self._logs.high_watermark(log))
             log.checkpointer.note()
         if not _has_work(log):
@@ -63,7 +69,8 @@ class CheckpointWriter:
     def commit_soon(self) -> None:
         """Start a commit, unless the previous call's commit still runs.
 
-        Nothing waits for it, because the checkpoints may be on another disk, which hangs.
+        The caller does not wait for the commit, because the checkpoints may be on another disk, and
+        that disk may hang.
         """
         if not self._committing or self._committing.done():
             self._committing = self.commit_in_thread()

@@ -1,21 +1,24 @@
 """Periodic work on a broker's logs. Each second, a round does what is due:
 
-1. Fill the ballast, measure the free space, and notice files that somebody has removed. If
-   space is short, measure what the directory contains besides its logs (leftovers.py).
+1. Fill the ballast (filler files that reserve space), measure the free space, and notice files that
+   somebody has removed. If space is short, measure what the directory contains besides its logs
+   (leftovers.py).
 2. Sync rolled segments, and whole logs if `flush.messages` or `flush.ms` requires it.
 3. Delete segments that retention does not keep. Expire producers that are inactive. Roll active
-   segments that are old (ageing.py). Take the recovery snapshots that replay_limit.py asks for.
+   segments that are old (ageing.py). Take the producer snapshots that limit how much a recovery
+   must replay (replay_limit.py).
 4. Close files that nobody reads.
 5. Mark directories that failed, and remove files and folders that are out of use.
 6. Write the checkpoints (checkpoint_writer.py).
 
 While a directory is full, step 3 runs for its logs in every round and also shortens segments
-(reclaimer.py), and step 5 does not wait for `file.delete.delay.ms`. Step 6 runs in every round:
-a high watermark that a crash lowered could not rise again, and would limit what retention frees.
+(reclaimer.py), and step 5 does not wait for `file.delete.delay.ms`. Step 6 also runs in every round
+then. A crash sets the high watermark back to its last checkpoint. On a full disk it could not rise
+again, and retention frees only records below it.
 
-The `Agenda` of a directory selects the logs for each step. An idle log is visited only when one of
-its deadlines has come. Nothing reports a removed file, so step 1 asks the file system once a minute
-for the active file of every log.
+A directory's `HousekeepingSchedule` (agenda.py) selects the logs for each step. An idle log is
+visited only when one of its deadlines has come. No event reports that somebody has deleted a file
+by hand, so step 1 asks the file system once a minute for the active file of every log.
 
 While a starting broker opens its logs, their background syncs, recovery snapshots and checkpoints
 wait, for `START_WAIT_MS_MAX` at most. Each opened log needs several syncs, which would compete with
@@ -23,8 +26,8 @@ the opening for the disk and the interpreter's lock. Logs with `flush.messages` 
 wait, and neither do those of a full directory.
 
 Each directory has its own rounds, and its own thread for syncs and files, so that a disk that hangs
-holds up no other. One more thread writes the checkpoints. The rest runs in the event loop's thread,
-in slices.
+holds up no other. One more thread writes the checkpoints. The rest runs on the event loop, in short
+slices between which other tasks run.
 """
 
 from __future__ import annotations
@@ -70,7 +73,7 @@ START_WAIT_MS_MAX = 60_000
 
 
 class Housekeeping:
-    """Runs the periodic work on a broker's logs, in rounds that the module describes."""
+    """Runs the periodic work on a broker's logs, in one round each second."""
 
     def __init__(
         self,
@@ -126,7 +129,7 @@ class Housekeeping:
         self._start_wait_end_ms = 0
 
     def postpone_until_opened(self, opened: asyncio.Event) -> None:
-        """Postpone background syncs until the broker has opened its logs, and sets `opened`."""
+        """Postpone background syncs until `opened` is set, at most for START_WAIT_MS_MAX."""
         self._opened = opened
         self._start_wait_end_ms = self._clock.now_ms() + START_WAIT_MS_MAX
 
@@ -158,8 +161,8 @@ class Housekeeping:
 
     async def _maintain_directory(self, directory: LogDirectory) -> None:
         now_ms = self._clock.now_ms()
-        is_cold_due = now_ms >= self._close_idle_due_ms[directory]
-        await self._check_files(directory, of_all_logs=is_cold_due)
+        is_idle_check_due = now_ms >= self._close_idle_due_ms[directory]
+        await self._check_files(directory, of_all_logs=is_idle_check_due)
         await self.leftovers.survey(directory)
         wanted = directory, self._directories.wants_block_checksums
         if self._directories.wants_manifests and wanted not in self._upgraded_directories:
@@ -175,7 +178,7 @@ class Housekeeping:
         if not self._is_starting:
             await self._take_due_snapshots(directory)
         directory.open_segments.trim()
-        if is_cold_due:
+        if is_idle_check_due:
             self._close_idle_due_ms[directory] = now_ms + IDLE_FILE_CLOSE_MS
             await for_each(
                 directory.open_segments.pop_release_candidates(), methodcaller("release_cold")
@@ -193,7 +196,7 @@ class Housekeeping:
             await self._restore_removed_files(log)
 
     async def _report_failures(self) -> None:
-        """Notify the replicas of logs that failed in the background. This waits for no disk."""
+        """Notify the replicas of logs that failed in the background. This does no disk I/O."""
         for agenda in map(self._logs.agenda, self._directories.all):
             if agenda.failed:
                 failed, agenda.failed = agenda.failed, {}
@@ -237,7 +240,10 @@ class Housekeeping:
                 await self._threads.run(log.directory, rescue.sync)
 
     def _logs_to_visit(self, directory: LogDirectory) -> list[Log]:
-        """Return the logs that a round visits. The logs that it skips stay watched."""
+        """Return the logs with pending work that this round visits.
+
+        While the broker starts, most logs are skipped. They stay in `watched` for a later round.
+        """
         watched = self._logs.agenda(directory).watched
         if self._is_starting and not directory.free_space.full:
             return [log for log in watched if log.config.has_flush_limit]
@@ -337,7 +343,7 @@ class Housekeeping:
         for log in logs:
             try:
                 if is_full:
-                    log.writes.run()  # what retention has just removed
+                    log.writes.run()  # finish the removals that retention has just queued
                 log.checkpointer.unlink_removed(NEVER if is_full else now_ms)
             except OSError as error:
                 directory.fail(error)

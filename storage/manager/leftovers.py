@@ -1,10 +1,12 @@
 """Measures what a nearly full log directory contains besides its open logs. The broker uses this to
 advise the operator what to delete.
 
-A folder that ends in -stray may be the only copy of its records: its topic may be unknown, or its
-partition may have continued without it. It is *redundant* only if an open log of this broker begins
-no later, has no damage, and has committed the folder's last batch. Two logs with the same batch at
-one offset and leader epoch have the same history up to there.
+A log's folder is *set aside* by renaming it to end in -stray, -damaged or -diverged. A folder that
+ends in -stray may be the only copy of its records: its topic may be unknown, or its partition may
+have continued without it. The folder is *redundant* only if the broker's open log of that partition
+starts at or before the folder's first offset, has no damage, and has committed the folder's last
+batch. Comparing that one batch is enough: two logs with the same batch at one offset and leader
+epoch are equal up to there.
 """
 
 from __future__ import annotations
@@ -79,7 +81,8 @@ class NonLogUsage:
     def deleted_bytes(self, directory: LogDirectory) -> int:
         """Return the size of the deleted segments and topics that the broker has yet to remove.
 
-        This includes what was deleted since the survey, and so since the free space was measured.
+        This includes what was deleted after the last `survey`, because the last measurement of the
+        free space does not show it either.
         """
         if (survey := self._surveys.get(directory)) is None:
             return 0
@@ -110,7 +113,10 @@ class NonLogUsage:
             self._surveys[directory] = survey
 
     def _open_log_covering(self, folder: SetAsideFolder) -> Log | None:
-        """Return the usable log of a stray folder's partition, if it has committed as far."""
+        """Return the open, usable log of a stray folder's partition, or None.
+
+        Also returns None unless the log's high watermark is above the folder's last offset.
+        """
         log = None if folder.key is None else self._logs.get(folder.key)
         if log is None or not log.health.usable:
             return None

@@ -1,17 +1,17 @@
-"""All logs of a broker: which there are, and in which folder of which directory.
+"""The log manager: opens, tracks, moves and removes all logs of a broker in its log directories.
 
 `open` locks the directories (directories.py). `mark_running` must be called before the first
 append. `opener` finds or creates the folder of each log (opener.py). While the logs serve,
 `run_writers` changes their files (writer.py), and `housekeeping` does the periodic work
 (housekeeping.py). `close` syncs everything and marks the directories clean.
 
-Threads. The event loop owns the manager and all logs in use. These also run in worker threads, and
-block: `open`, `open_log`, `set_log_aside`, `mark_running`, `disk_space` and `close`. What they
-share with the loop:
+Threads. The event loop owns the manager and all logs in use. The following methods also run in
+worker threads, and block: `open`, `open_log`, `set_log_aside`, `mark_running`, `disk_space` and
+`close`. What they share with the loop:
 
     open logs, high watermarks, retired folders   open_logs.py, behind locks
     names of folders                              `_folders_lock`
-    checkpoints                                   checkpoints.py, behind locks
+    checkpoints                                   checkpoints/cache.py, behind locks
     a log                                         nobody else has it until `open_log` returned; then
                                                   only what log/log.py names runs in threads
 """
@@ -58,7 +58,8 @@ __all__ = ["LogDirectory", "LogManager", "StopState"]
 
 CLOSE_THREADS = 4  # logs that are synced at the same time when all are closed
 SAMPLED_TOPICS_MAX = 100
-# The time limit for a write, if another disk is faster, and if no disk is.
+# The time limits for the test write to each disk. The second limit applies only if no disk has met
+# the first.
 PROBE_TIMEOUTS_MS = (1_000, 5_000)
 
 
@@ -89,7 +90,8 @@ class LogManager:
         """Guards the names of folders. A thread opens logs and sets them aside, while the event
         loop renames unused folders.
 
-        A folder that is being created, or has just been renamed, must not count as unused.
+        A folder that is being created, or has just been renamed, must not be mistaken for an unused
+        one.
         """
         self._closed = False
         for directory in self.directories:
@@ -180,19 +182,22 @@ class LogManager:
         )
 
     def mark_running(self, broker_epoch: int) -> None:
-        """Note durably that from now on the directories may hold unsynced data. Blocks."""
+        """Record durably that from now on the directories may hold unsynced data. Blocks."""
         self._directories.mark_running(broker_epoch)
 
     def enable_manifests(self, *, with_blocks: bool = True) -> None:
         """Enable log manifests, because the cluster has finalized `metadata.version` 29.
 
-        `with_blocks` means level 30, at which new segments get block checksums.
+        `with_blocks` means `metadata.version` 30, from which new segments get block checksums.
         """
         self._directories.wants_manifests = True
         self._directories.wants_block_checksums |= with_blocks
 
     def track_used_logs(self) -> None:
-        """Record which logs have records, because the cluster has finalized level 31."""
+        """Start to record which logs have records.
+
+        Call this once `metadata.version` 31 is finalized.
+        """
         self._directories.track_used_logs()
 
     async def run_writers(self, workers: Callable[[str], Worker] = WorkerThread) -> None:
@@ -213,7 +218,10 @@ class LogManager:
             directory.is_hanging = not has_responded
 
     def _probe(self, directory: LogDirectory) -> None:
-        """Write one byte to the lock file. Only the time counts: appends notice the errors."""
+        """Write one byte to the lock file, to time the disk.
+
+        Errors are left for appends to detect.
+        """
         if directory.appendable:
             with contextlib.suppress(OSError):
                 path = os.path.join(directory.path, names.LOCK)
@@ -278,9 +286,9 @@ class LogManager:
         expects this replica to have records. `accepts_loss` means that the topic allows unclean
         elections.
 
-        Raises LogDamaged if records below the recovery point are missing, or the folder of a log
-        with records. Raises DiskFull if the disk is full, NoFolder if the log would be new and
-        `may_create` is false, and KAFKA_STORAGE_ERROR if the disk fails.
+        Raises LogDamaged if records below the recovery point are missing, or if a log that had
+        records has lost its folder. Raises DiskFull if the disk is full, NoFolder if the log would
+        be new and `may_create` is false, and KAFKA_STORAGE_ERROR if the disk fails.
         """
         key = (topic_id, partition)
         if (log := self._logs.get(key)) is not None:
@@ -354,7 +362,7 @@ class LogManager:
         return total
 
     def cordon(self, paths: Collection[str]) -> None:
-        """Let the directories with these paths, and only these, receive no new logs (KIP-1066)."""
+        """Cordon exactly these directories, so that they get no new logs (KIP-1066)."""
         for directory in self.directories:
             directory.is_cordoned = directory.path in paths
 
@@ -403,12 +411,12 @@ class LogManager:
         """Take a damaged or diverged log out of use: add `ending` to its folder, and drop its
         checkpoints.
 
-        With `accepts_loss`, the next log gets a resume offset (absent_logs.py). Returns the new
-        path, or None if there is no such folder. Blocks. Raises OSError if the disk fails. Nothing
-        is changed then.
+        With `accepts_loss`, the log that replaces it continues above the lost offsets
+        (absent_logs.py). Returns the new path, or None if there is no such folder. Blocks. Raises
+        OSError if the disk fails. Nothing is changed then.
 
-        The folder is renamed first. Without its checkpoints, a damaged log would look like a log
-        that only lost its tail.
+        The folder is renamed before the checkpoints are dropped. Otherwise a crash in between would
+        leave a damaged log without checkpoints, which looks like a log that only lost its tail.
         """
         log = self._logs.get((topic_id, partition))
         self.drop_copy(topic_id, partition)
@@ -431,6 +439,7 @@ class LogManager:
         return path
 
     def _rename(self, directory: LogDirectory, topic: str, partition: int, ending: str) -> str:
+        """Durably add `ending` to the name of a log's folder, and return the new path."""
         with self._folders_lock:
             path = self._folders.rename_with_ending(directory, topic, partition, ending)
         retry_on_descriptor_shortage(self.vfs.fsync_dir, directory.path)
@@ -448,7 +457,7 @@ class LogManager:
         return self._logs.high_watermark(log)
 
     def hold(self, log: Log) -> ArchiveHold:
-        """Return which records retention and compaction must leave in `log`."""
+        """Return which records retention and compaction must keep for the archive."""
         return self._logs.hold(log)
 
     def set_hold_provider(self, hold: Callable[[Log], ArchiveHold]) -> None:
@@ -499,7 +508,7 @@ class LogManager:
         self._directories.release()
 
     def _note_unclean_logs(self) -> None:
-        """Mark each log of a directory after an unclean stop, before any log is opened.
+        """After an unclean stop, flag each log as unclean in the checkpoints, before any is opened.
 
         If this process crashes before it has opened a log, the next process would otherwise mistake
         that log's lost writes for damage.

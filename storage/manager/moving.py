@@ -12,10 +12,10 @@ progress. The copy then replaces the log in one step, and the old folder is rena
 Before state 2, the copy is synced up to the log's end at that time, the log start offset included.
 Records that arrive later are copied in the step to state 3.
 
-From state 3 on, the copy accepts appends. It counts none of them as synced until the new name of
-the old folder is synced (`Durability.extra_folder_to_sync`), because a power cut that undoes the
-renaming restores state 2. Only after that sync are the old folder's files deleted, and `moving` is
-deleted last.
+From state 3 on, the copy accepts appends. A power cut could still undo the rename of the old
+folder, and the next start would then use the old log (state 2). So the copy reports no new record
+as synced until that rename is synced (`Durability.extra_folder_to_sync`). Only after that sync are
+the old folder's files deleted, and `moving` is deleted last.
 
 If a start finds a complete copy while another log directory is offline, that directory may still
 hold the log. The copy then stays closed.
@@ -47,11 +47,11 @@ _COMPLETE = b"complete\n"
 
 
 def promote_copy(copy: Log, log: Log) -> None:
-    """Make `copy`, which starts and ends at the same offsets as `log`, the log itself.
+    """Prepare `copy` to replace `log`. Both must start and end at the same offsets.
 
-    The copy inherits what the batches do not show: leader epochs without records, and producers
-    whose batches are deleted. Until `MovingLogs.finish`, its recovery point is at most that of
-    `log`.
+    The copy inherits the state that cannot be rebuilt from the batches: leader epochs without
+    records, and producers whose batches are deleted. Until `MovingLogs.finish`, its recovery point
+    is at most that of `log`.
     """
     copy.configure(log.config)
     copy.epochs.clear()
@@ -60,7 +60,8 @@ def promote_copy(copy: Log, log: Log) -> None:
     copy.producers = log.producers
     copy.durability.extra_folder_to_sync = log.directory.path
     copy.lower_recovery_point(log.recovery_point)
-    # A manifest from before the move must not count as the newer one.
+    # Continue the generation numbers of the old log's manifest, so that a manifest from before the
+    # move never looks newer than the copy's.
     if generation := log.recorder.manifest.generation:
         copy.facts.record(
             lambda manifest: replace(manifest, generation=max(manifest.generation, generation))
@@ -141,7 +142,10 @@ class MovingLogs:
     def check_not_unresolved_copy(
         self, directory: LogDirectory, topic: str, partition: int
     ) -> None:
-        """Raise KAFKA_STORAGE_ERROR for a copy if an offline directory may hold its log."""
+        """Raise KAFKA_STORAGE_ERROR if the folder is still the copy of an unfinished move.
+
+        A start leaves such a copy unresolved if an offline directory may hold the original log.
+        """
         folder = self._folders.path(directory, topic, partition)
         if self._vfs.exists(self._marker_path(folder)):
             raise ProtocolError(
@@ -160,7 +164,7 @@ class MovingLogs:
         folder = self._folders.path(directory, log.topic, log.partition)
         self._folders.clear(directory, log.topic, log.partition)
         self._vfs.mkdirs(folder)
-        # Create this file first: without it, the folder would count as a log.
+        # Create this file first: without it, a start would mistake the folder for a complete log.
         file = self._vfs.open(self._marker_path(folder), OpenMode.CREATE_NEW)
         write_all(file, _COPYING)
         file.fsync()
@@ -213,7 +217,7 @@ class MovingLogs:
         replace_file(self._vfs, self._marker_path(copy.folder), _COMPLETE)
 
     def finish(self, copy: Log, before: LogDirectory) -> None:
-        """Make it durable that the copy has replaced the log. Blocks.
+        """Durably complete the move out of the directory `before`. Blocks.
 
         If a disk fails, its directory goes offline, and the next start completes the move.
         """

@@ -35,7 +35,9 @@ class OpenLogs:
 
     def __init__(self, checkpoints: Checkpoints, directories: Iterable[LogDirectory]) -> None:
         self.hold: Callable[[Log], ArchiveHold] = lambda _: NO_ARCHIVE_HOLD
-        """Returns what retention and compaction must leave in a log. Only the event loop calls it.
+        """Returns which records of a log retention and compaction must keep for the archive.
+
+        Only the event loop calls it.
         """
         self._checkpoints = checkpoints
         self._lock = Lock()
@@ -75,7 +77,7 @@ class OpenLogs:
         return [log for log in self.all() if log.directory is directory]
 
     def agenda(self, directory: LogDirectory) -> HousekeepingSchedule:
-        """Return the agenda of a directory, after it has collected the changes of its logs."""
+        """Return a directory's housekeeping schedule, updated with its logs' latest events."""
         agenda = self.agendas[directory]
         agenda.collect()
         return agenda
@@ -94,7 +96,11 @@ class OpenLogs:
 
     @contextmanager
     def opening(self, key: PartitionKey) -> Iterator[None]:
-        """Keep other threads from opening this log. The caller must look for it again inside."""
+        """Keep other threads from opening this log.
+
+        Inside the block, the caller must check again whether the log is open, since another thread
+        may have opened it meanwhile.
+        """
         with self._opened:
             while key in self._opening:
                 self._opened.wait()
@@ -130,7 +136,7 @@ class OpenLogs:
             log.high_watermarks, log.appended = {}, {}
             self._high_watermarks.pop(log, None)
             self._compacted.pop(log, None)
-            log.on_change(log)  # its agenda then forgets it
+            log.on_change(log)  # the housekeeping schedule then drops the log
 
     def high_watermark(self, log: Log) -> int:
         """Return the newest known high watermark of a log, limited to the log's offsets.
@@ -145,14 +151,15 @@ class OpenLogs:
         return min(max(stored, log.log_start_offset), log.log_end_offset)
 
     def checkpoint_high_watermarks(self) -> None:
-        """Note the high watermarks that moved in the checkpoints."""
+        """Pass the high watermarks that have changed to the checkpoints, for their next commit."""
         with self._lock:
             moved = self._high_watermarks.copy()
             self._checkpoints.note_high_watermarks(
                 zip(map(_GET_LOG_KEY, moved), moved.values(), strict=True)
             )
             self._high_watermarks.clear()
-        # A replica that nobody reads would otherwise remember every transaction.
+        # Reads normally drop the finished transactions from the producer state. Without this, they
+        # would pile up on a replica that nobody reads.
         for log in filter(attrgetter("producers.has_transactions"), moved):
             log.producers.forget_decided(self.high_watermark(log))
 

@@ -34,9 +34,9 @@ PREFERRED_DIRECTORIES_MAX = 10_000  # partitions for whose logs a directory was 
 class LogOpener:
     """Decides which folder holds a partition's log, and loads the log from it.
 
-    It owns the directories that operators have chosen for logs that do not exist yet. `lock` guards
-    the names of folders. `rename_away` durably adds an ending to the name of a log's folder, and
-    returns the new path.
+    It remembers the directories that operators have chosen for logs that do not exist yet. `lock`
+    guards the names of folders. `rename_away` durably adds an ending to the name of a log's folder,
+    and returns the new path.
     """
 
     def __init__(
@@ -101,7 +101,8 @@ class LogOpener:
                 directory = self._folders.find(
                     self._directories.all, topic, partition, topic_id, self._unused.displace
                 ) or self._unused.restore(topic, partition, topic_id)
-                # The other quarter is for sealed segments and connections.
+                # Each open log needs a descriptor. A quarter of the descriptors is left for sealed
+                # segments and connections.
                 if len(self._logs) >= self._vfs.files_max() * 3 // 4:
                     raise OutOfDescriptors(
                         f"{topic}-{partition}: {len(self._logs)} logs are open, three quarters of "
@@ -165,7 +166,8 @@ class LogOpener:
     ) -> LogDirectory | None:
         """Decide whether a log without a folder may be created. Raises LogDamaged if not.
 
-        Returns the directory whose checkpoints the log continues, or None if any directory will do.
+        If a directory's checkpoints show that the log had synced records, this returns that
+        directory, and the log must be created there. Returns None if any directory will do.
         """
         absent = self._absent
         if is_new:
@@ -175,7 +177,8 @@ class LogOpener:
             if accepts_loss and not is_replicated:
                 _log.error("%s has lost its folder, and unclean elections are enabled", name)
                 absent.forget(topic_id, partition, accepts_loss=True)
-            # With other replicas, recovery reports synced records as missing.
+            # A replicated log may be created if its loss is accepted, or if it had synced records:
+            # recovery then reports those records as missing.
             elif not (
                 is_replicated
                 and (accepts_loss or absent.directory_with_synced_records(topic_id, partition))
@@ -207,14 +210,17 @@ class LogOpener:
             checkpoints=self._checkpoints,
             is_replicated=is_replicated,
         )
-        # Retention frees nothing of a log that is not open.
+        # On a full disk, free ballast (filler files) to open the log. Retention cannot free space
+        # in a log that is not open.
         return with_ballast(self._vfs, directory.path, load, is_routine=True)
 
     def _keep_longer_log(self, first: Log, other: Log) -> Log:
-        """Keep the later of two logs of one partition, and set the other aside.
+        """Keep one of two logs of a partition: the one with the later leader epoch, then the later
+        end.
 
-        A broker creates a second log while the directory of the first is missing. The shorter log
-        is only an old replica (-stray) if the longer log continues it.
+        A broker creates a second log while the directory of the first is missing. The other log's
+        folder is renamed. It is deleted if it is empty, ends in -stray if it is a prefix of the
+        kept log, and ends in -diverged otherwise.
         """
         shorter, longer = sorted(
             (first, other),
@@ -260,8 +266,9 @@ class LogOpener:
 def _starts_with_log(longer: Log, shorter: Log) -> bool:
     """Whether `shorter` is a prefix of `longer`. Blocks. Returns False if that is uncertain.
 
-    Two logs that have the same batch at one offset and leader epoch have the same history up to
-    there. So the last batch suffices, and a returning disk is not read before it serves.
+    Two logs that have the same batch at one offset and leader epoch are equal up to there. So
+    comparing the last batch is enough, and a disk that comes back need not be read completely
+    before it serves.
     """
     if longer.log_start_offset > shorter.log_start_offset or longer.damage.ranges:
         return False

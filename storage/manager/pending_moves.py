@@ -6,9 +6,10 @@ happens to the target disk. The file is replaced as a whole:
     crc32c of the following lines, in hex
     TOPIC PARTITION TOPIC-ID TARGET-DIRECTORY-ID      one line for each move, with the ids in hex
 
-A line counts only while the log's folder is in the same directory, so the end of a move needs no
-write. The file stays when its last move ends. It then shows that an unfinished copy of one of the
-directory's logs was cancelled. Releases before 0.7.0 ignore the file.
+A line is valid only while the log's folder is still in the file's directory, so the end of a move
+needs no write. The file is kept even if it lists no move. If a start finds an unfinished copy that
+the file does not list, it then knows that this move was cancelled, and does not resume it. Releases
+before 0.7.0 ignore the file.
 """
 
 from __future__ import annotations
@@ -145,8 +146,8 @@ class PendingMoves:
     def load(self, interrupted: Sequence[PendingMove]) -> None:
         """Read the files at the start of the broker. Blocks.
 
-        `interrupted` are the moves whose unfinished copies were found. They count only where a file
-        is missing or damaged.
+        `interrupted` are the moves whose unfinished copies were found. Such a move is resumed only
+        if the file in its source directory is missing or damaged.
         """
         for directory in self._directories:
             try:

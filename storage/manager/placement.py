@@ -1,4 +1,4 @@
-"""What the cluster knows about the directories of a broker's logs."""
+"""The interface through which storage learns in which log directory the controller wants a log."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from ottla.core.identifiers import Uuid
 
 @dataclass(frozen=True, slots=True)
 class NewCopy:
-    """A log that, if it has to be created, copies the records of another broker."""
+    """Describes a log that, if it has to be created, will copy its records from another broker."""
 
     directory_id: Uuid | None
     """The directory in which the controller has found space for the log."""
@@ -25,7 +25,7 @@ class Placement(Protocol):
     """
 
     def new_copy(self, topic_id: Uuid, partition: int) -> NewCopy | None:
-        """Describe the copy that a log would be.
+        """Return a `NewCopy` if a new log of this partition would copy another broker's records.
 
         Returns None for the log of a new partition, and while the cluster knows no directories.
         """
@@ -36,5 +36,5 @@ class Placement(Protocol):
         ...
 
     def on_change(self) -> None:
-        """Note that logs were opened, or that a move between directories has begun or ended."""
+        """Called when logs were opened, or that a move between directories has begun or ended."""
         ...

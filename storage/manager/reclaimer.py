@@ -1,4 +1,9 @@
-"""Frees space in a log directory that is full."""
+"""Frees space in a log directory that is full.
+
+Retention normally deletes only whole segments. On a full disk that may not be enough. A *rewrite*
+replaces a segment by a copy without its oldest batches. If the copy needs space, a part of the
+*ballast* is deleted: filler files that reserve space for such steps (storage/ballast.py).
+"""
 
 from __future__ import annotations
 
@@ -65,13 +70,13 @@ class Reclaimer:
             directory, ballast.spare_ballast_bytes, self._vfs, directory.path
         )
 
-        def delete_old(log: Log) -> None:
+        def apply_retention(log: Log) -> None:
             if log.health.usable:
                 self._ageing.delete_expired_segments(log, expiry_timestamp_ms(self._clock))
                 if self._plan_rewrite(log, spare_bytes) is not None:
                     rewritable.append(log)
 
-        await for_each(self._logs.in_directory(directory), delete_old)
+        await for_each(self._logs.in_directory(directory), apply_retention)
         for log in rewritable:
             await self._unlink(directory)
             measure = self._directories.measure_free_space
@@ -120,7 +125,9 @@ class Reclaimer:
             )
             log.advance_log_start(plan.log_start_offset)
             log.facts.record_start()
-            # After a crash, the gap in the segment must lie below log start and recovery point.
+            # The rewrite leaves a gap at the start of the segment. First make the log start offset
+            # and the recovery point durable, so that after a crash the gap lies below both and is
+            # not taken for damage.
             await self._threads.run(log.directory, log.flush_sealed)
             self._checkpoint_writer.note(log)
             if not await self._checkpoint_writer.commit_in_thread():
@@ -134,7 +141,8 @@ class Reclaimer:
         except (OSError, DecodeError, ProtocolError) as error:
             _log.warning("%s.log was not shortened: %s", plan.segment.path, error)
             self._rewrite_due_ms = self._clock.now_ms() + REWRITE_RETRY_MS
-            # Otherwise the queue or the next start may need the files to complete the swap.
+            # Discard the unfinished files only if no queued step and no later start can need them
+            # to complete the swap.
             if log.health.usable and not log.writes.has_slow_steps:
                 with contextlib.suppress(OSError):
                     await self._threads.run(

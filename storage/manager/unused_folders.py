@@ -1,12 +1,13 @@
-"""The folders of logs that are not open. The broker decides by its metadata what becomes of each.
+"""Manages the folders of logs that are not open. The broker's metadata determines their fate.
 
     TOPIC-PARTITION/ ──keep──▶ TOPIC-PARTITION.ID-kept/ ──restore──▶ TOPIC-PARTITION/, open
            └──────────────────────────┴──▶ `remove`: …-delete/    `set_aside`: …-stray/
 
-A kept folder belongs to a topic that can be undeleted, or has made way for another topic of its
-name. It keeps its checkpoints, which hold its log start offset and prove its length. It is found by
-its topic id, so its topic may return under another name. No rename is synced. If a power cut undoes
-one, the broker decides about that folder again.
+A *released* log has been taken out of use, but its folder is unchanged. A *kept* folder was renamed
+because its topic is deleted but can be undeleted, or because a new topic needs the same name. Its
+checkpoints are retained, since they store its log start offset and how much was synced. It is found
+by its topic id, so its topic may return under another name. No rename is synced. If a power cut
+undoes one, the broker decides about that folder again.
 
 Methods that block run in worker threads, all others on the event loop. The manager's lock guards
 the names of folders and the dictionaries here.
@@ -58,7 +59,10 @@ class UnusedFolder:
     partition: int
     topic_id: Uuid
     read_error: str = ""
-    """Why the broker may not read the folder. Its topic id is then nil, and it is never changed."""
+    """The error if the broker lacks permission to read the folder, or else empty.
+
+    The topic id of such a folder is nil, and the broker never changes the folder.
+    """
 
     @property
     def key(self) -> PartitionKey:
@@ -87,7 +91,7 @@ class UnusedFolders:
         self.unknown: list[UnusedFolder] = []
         """Set by the broker: the folders of topics that its metadata has never named."""
         self.on_displaced: Callable[[], object] = lambda: None
-        """Called in any thread when a folder has made way for another topic."""
+        """Called in any thread when a folder was renamed because another topic needs its name."""
         self._directories = directories
         self._folders = folders
         self._lock = lock
@@ -141,7 +145,8 @@ class UnusedFolders:
     def release(self, log: Log) -> None:
         """Take an open log out of use, and leave its folder and its checkpoints as they are."""
         self._checkpoints.note_high_watermark(log.key, self._logs.high_watermark(log))
-        # In this order and without the lock, whose holder may wait for a disk.
+        # Add before removing, so that other threads always find the log in one place. Do not take
+        # the lock: its holder may be waiting for a disk.
         self._released[log.topic_id, log.partition] = log
         self._logs.remove((log.topic_id, log.partition))
 
@@ -192,9 +197,11 @@ class UnusedFolders:
                         del self._released[folder.key]
 
     def are_synced(self, directory: LogDirectory) -> bool:
-        """Whether the unused folders allow a clean mark. Blocks. Raises OSError if the disk fails.
+        """Whether all unused folders are synced, so that the directory may be marked as cleanly
+        stopped.
 
-        A folder that a crash left is not synced until its log is opened.
+        After a crash, a folder is not synced until its log is opened. Blocks. Raises OSError if the
+        disk fails.
         """
         was_clean = directory.stop_state is StopState.CLEAN
         if was_clean and all(self._is_synced.values()):
@@ -238,7 +245,8 @@ class UnusedFolders:
         """Return a folder's topic id, or nil. Raises PermissionError if it may not be read."""
         try:
             if (topic_id := marks.read_partition_metadata(self._vfs, path)) is None:
-                # In a folder that may not be entered, every file seems to be missing.
+                # Without permission to enter the folder, every file seems to be missing. Read the
+                # file to get the real error.
                 read_file(self._vfs, os.path.join(path, names.PARTITION_METADATA))
             return topic_id or NIL_UUID
         except (FileNotFoundError, NotADirectoryError, NewerFormat):
@@ -258,7 +266,10 @@ class UnusedFolders:
         self._is_indexed = True
 
     def is_missing(self, topic: str, partition: int, topic_id: Uuid) -> bool:
-        """Whether it is certain that no folder holds this log, under any name."""
+        """Whether it is certain that no folder holds this log, under any name.
+
+        If so, this also drops the log's checkpoints and its entry in `used-logs`.
+        """
         key = (topic_id, partition)
         if self._logs.is_in_use(key) or key in self._released:
             return False

@@ -1,4 +1,4 @@
-"""Buffers for large requests and messages, which reach a log without being copied."""
+"""Allocates buffers whose batches reach a log without being copied, and tunes glibc's allocator."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _M_ARENA_MAX: Final = -8  # malloc.h of glibc
 
 
 class _HeapBuffer(bytearray):
-    """A buffer on the heap. Its type shows `retain_or_copy` that the content does not change."""
+    """A buffer on the heap. `retain_or_copy` recognizes this type as one that is never reused."""
 
     __slots__ = ()
 
@@ -51,9 +51,10 @@ def share_one_heap() -> None:
 def reuse_freed_buffers() -> None:
     """Let glibc keep up to 16 MiB of a heap's freed memory. Other allocators ignore this.
 
-    glibc keeps twice the largest block that was ever freed (mallopt(3), M_MMAP_THRESHOLD). Without
-    this call, that is less than the batches that wait for a write, so the kernel would clear new
-    pages for most batches.
+    glibc keeps twice the largest block that was ever freed (mallopt(3), M_MMAP_THRESHOLD). This
+    function therefore allocates and frees one block of 8 MiB. Otherwise glibc would keep less
+    memory than the batches that wait for a write need, and the kernel would have to clear new pages
+    for most batches.
     """
     bytes(_HEAP_BLOCK_BYTES_MAX)  # unlike a bytearray, it touches no page
 

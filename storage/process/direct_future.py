@@ -1,4 +1,4 @@
-"""A future whose result reaches its waiter without another turn of the event loop."""
+"""A future that calls its callback at once, instead of in the event loop's next iteration."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ class DirectFuture(asyncio.Future[T]):
 
     __slots__ = ("on_done",)
     on_done: Callable[[asyncio.Future[T]], object] | None
-    """The callback for the end of the future. The code that creates the future sets it to None.
+    """The callback for the end of the future.
 
-    A constructor in Python would cost each request two calls.
+    The code that creates the future must set this to None. The class has no `__init__` that does
+    it, because that would cost each request two more calls.
     """
 
     def finish(self, result: T) -> None:
@@ -42,7 +43,8 @@ class DirectFuture(asyncio.Future[T]):
         return is_cancelled
 
     def _call_on_done(self) -> None:
-        # The waiter refers to this future. In a cycle, each request would wait for the collector.
+        # Clear the callback, whose owner refers to this future. With that reference cycle, each
+        # request would be freed only by the garbage collector.
         on_done, self.on_done = self.on_done, None
         if on_done is not None:
             on_done(self)

@@ -1,4 +1,9 @@
-"""The thresholds of a node's garbage collector."""
+"""The thresholds of a node's garbage collector.
+
+Long computations, such as the handling of a huge request, run on the event loop in short slices
+(storage/process/slicing). Between its slices, such work is *paused*. Other thresholds apply
+meanwhile.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +22,13 @@ them again and again, for 4 % of the CPU time with 1,000 busy connections.
 _PAUSED_GC_THRESHOLDS: Final = (2_500, 0, 1_200)
 """The collector's thresholds while work is paused.
 
-That work's objects survive, so a young collection of the usual size would take 10 ms. A full
-collection would visit all of them, although they are freed when the work ends.
+The objects of the paused work all stay alive, so a young collection of the usual size would take 10
+ms. A full collection would visit all of them, although they are freed when the work ends.
 """
 _PAUSED_GC_SECONDS: Final = 2.0
-"""How long the thresholds for paused work apply after the last pause, since work also waits for the
-controller.
+"""How long the thresholds for paused work still apply after the last pause.
+
+The work may be waiting for the controller, and continue afterwards.
 """
 
 _reset_timer: asyncio.TimerHandle | None = None

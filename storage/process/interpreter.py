@@ -23,8 +23,9 @@ _lock: Final = threading.Lock()
 def short_gil_switch_interval() -> Iterator[None]:
     """Shorten the GIL's switch interval while a thread runs long Python code.
 
-    After each system call, the event loop waits one switch interval for the interpreter's lock.
-    That is 5 ms by default, several times for one request, so it is lowered meanwhile.
+    After each system call, the event loop waits one switch interval for the interpreter's lock. The
+    default interval is 5 ms, and one request makes several system calls. A busy thread would
+    therefore delay every request.
     """
     global _computing_threads
     with _lock:

@@ -13,7 +13,8 @@ class GcFreezer:
 
     A frozen object is still freed with its last reference, but a frozen reference cycle never is.
     The objects of a removed thing therefore must form no cycle. Other cycles that are alive at a
-    freeze are lost. That loss is bounded, because only a new maximum causes a freeze.
+    freeze are leaked. That leak is bounded, because a freeze happens only when the count reaches a
+    new maximum.
     """
 
     def __init__(self, per_freeze: int) -> None:

@@ -1,4 +1,4 @@
-"""Durations, error counts, and the lag of the event loop."""
+"""Counters for a node's metrics: durations, error counts, and the lag of the event loop."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class DurationHistogram:
     """
 
     buckets: list[int] = field(default_factory=lambda: [0] * 64)
-    """Bucket n counts the durations whose nanoseconds have n bits."""
+    """Bucket n counts the durations of at least 2**(n-1) and less than 2**n nanoseconds."""
     total_ns: int = 0
 
     def note(self, nanoseconds: int) -> None:
@@ -41,7 +41,9 @@ _AUTHORIZATION_ERRORS: Final = frozenset(
 
 
 ErrorSubject: TypeAlias = tuple[str | bytes, int] | str
-"""A partition by its topic's name or id and its index, or a group, or a transactional id."""
+"""What an error is about: a partition as (topic name or id, index), a group id, or a transactional
+id.
+"""
 
 
 class ErrorCounts:
@@ -52,9 +54,9 @@ class ErrorCounts:
     def __init__(self) -> None:
         self.counts: Counter[tuple[ApiKey, int]] = Counter()
         self.refusals = 0
-        """How many of the errors refused a client that lacks a right."""
+        """How many of the errors were authorization failures."""
         self.on_error: Callable[[ApiKey, int, ErrorSubject], None] = lambda *_: None
-        """Receives the errors whose subject is known, also those that are not counted."""
+        """Called with each error whose subject is known, including errors that are not counted."""
 
     def note(self, api_key: ApiKey, error_code: int, subject: ErrorSubject | None = None) -> None:
         self.counts[api_key, error_code] += 1

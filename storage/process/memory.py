@@ -17,7 +17,9 @@ from ottla.core.errors import ErrorCode, ProtocolError
 MIB: Final = 1024 * 1024
 UNLIMITED: Final = sys.maxsize
 SHORTAGE_REPORT_MS: Final = 30_000
-"""How long a memory shortage is still reported after its end, so that a scrape sees it."""
+"""How long a memory shortage is still reported after its end, so that a scrape of the metrics sees
+it.
+"""
 _IN_FLIGHT_BYTES_MIN: Final = 4 * MIB
 
 
@@ -100,7 +102,10 @@ class MemoryBudget:
         return min(bytes_max, max(self.free_bytes // 4, _IN_FLIGHT_BYTES_MIN))
 
     def check_growth(self, what: str) -> None:
-        """Refuse new state of a coordinator while memory is short. All clients retry."""
+        """Raise a retriable error if memory is short. Call this before a coordinator adds state.
+
+        `what` names the kind of state in the error message.
+        """
         if self.is_short:
             raise ProtocolError(
                 ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,

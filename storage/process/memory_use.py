@@ -21,7 +21,10 @@ from ottla.core.system.operating_system import PROCESS_FOLDER
 _PROCESSES: Final = Path(PROCESS_FOLDER)
 _OWN_PROCESS: Final = _PROCESSES / "self"
 _NO_LIMIT: Final = 1 << 60
-"""Version 1 writes "no limit" as a number above this, which depends on the size of a page."""
+"""cgroup version 1 reports "no limit" as a number above this.
+
+The exact number depends on the page size.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +77,7 @@ def _cgroups(memberships: str, mount_table: str, controller: str) -> tuple[Cgrou
             paths[1 if names else 2] = PurePosixPath(path)
     if not paths:
         return ()
-    version = min(paths)  # a controller that version 1 has is absent from version 2
+    version = min(paths)  # if a controller is mounted in version 1, version 2 does not have it
     kind = rf"cgroup \S+ \S*\b{controller}\b" if version == 1 else "cgroup2 "
     mounts = re.findall(rf"(?m)^(?:\S+ ){{3}}(\S+) (\S+) .* - {kind}", mount_table)
     cgroups: list[Cgroup] = []
@@ -123,7 +126,8 @@ def prefer_to_kill(pid: int) -> None:
 def _read(path: str) -> str:
     """Return a file's text, or an empty string if it cannot be read.
 
-    A node reads dozens of files a second. A `Path` for each would cost more than the read.
+    A node reads dozens of files a second. This takes a string, because creating a `Path` would cost
+    more than the read.
     """
     try:
         with open(path, "rb", buffering=0) as file:

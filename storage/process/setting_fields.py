@@ -8,7 +8,8 @@
 
 A declaration has everything that a user needs to know: the name, which is Kafka's if Kafka has the
 setting, the type, the default, the allowed values, what the setting does, and when a change takes
-effect. A field without a declaration is a bound that no user can change.
+effect. An ordinary dataclass field, without `setting(…)`, is an internal limit that users cannot
+change.
 
 A declaration also says when the setting has an effect, so that a node can warn if it has none:
 `role` is the role that reads it, and `needs` is another setting that must be set, or a kind of
@@ -35,7 +36,7 @@ VALUE_OF: Final = "ottla.value_of"
 TOPIC_DEFAULTS_FIELD: Final = "ottla.topic_defaults"
 """Key of a field's metadata: the field receives the defaults of topics."""
 LISTENER_VALUES_FIELD: Final = "ottla.listener_values"
-"""Key of a field's metadata: the field receives the values that listeners have of their own."""
+"""Key of a field's metadata: the field receives the settings that are overridden per listener."""
 EXPLICIT_NAMES_FIELD: Final = "ottla.given"
 """Key of a field's metadata: the field receives the names of the settings that were set."""
 SECTION: Final = "ottla.section"
@@ -78,8 +79,8 @@ class SettingSpec:
     secret: bool = False
     update_mode: UpdateMode = UpdateMode.READ_ONLY
     config_type: ConfigType = ConfigType.STRING
-    """The type of the value. For a setting that is read at the start, the field's type decides
-    (broker/settings).
+    """The type of the value. For a setting that is read at the start, the type annotation of its
+    field is used instead (broker/settings).
     """
     allowed: str = ""
     """The allowed values in words, if bounds and choices do not describe them."""
@@ -91,7 +92,8 @@ class SettingSpec:
     """What the setting needs in order to have an effect. If it is None, the section's value
     applies.
 
-    It is the name of a setting that must be true or have a value, a kind of listener, or NOTHING.
+    It is the name of a setting that must be true or have a value, a kind of listener, or
+    NEEDS_NOTHING.
     """
 
 

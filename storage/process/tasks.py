@@ -1,4 +1,4 @@
-"""Helpers for tasks: periodic calls, work in a group that may be ending, and single errors."""
+"""Helpers for asyncio: periodic calls, tasks in a closing TaskGroup, and exception groups."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def start_in_group(
     """Start `work` in `group`. If the group accepts no more tasks, close `work` and return None.
 
     A group raises RuntimeError as soon as one of its tasks has failed or the group was cancelled.
-    That is before its owner can set its attribute for the group to None.
+    At that moment the group's owner still refers to the group, so a check for None is not enough.
     """
     if group is not None:
         try:
@@ -52,9 +52,9 @@ def start_in_group(
 
 
 async def repeat(seconds: float, tick: Callable[[], None]) -> None:
-    """Call `tick` after each pause, until it raises or the task is cancelled.
+    """Call `tick` every `seconds`, until it raises or the task is cancelled.
 
-    For frequent ticks: a timer costs a fraction of a task that sleeps and wakes up.
+    Use this for frequent ticks: a timer costs a fraction of a task that sleeps and wakes up.
     """
     loop = asyncio.get_running_loop()
     failed = loop.create_future()

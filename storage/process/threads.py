@@ -1,4 +1,9 @@
-"""Reads and decompresses batches: small ones on the event loop, and large ones in threads."""
+"""Reads and decompresses batches: small ones on the event loop, and large ones in threads.
+
+The caller passes a `Pace` (slicing/pace.py), which determines what happens with a large batch.
+`SLICED` waits for a thread while other tasks run, `AT_ONCE` does the work directly, and `BriefPace`
+raises TooLong.
+"""
 
 from __future__ import annotations
 
@@ -78,12 +83,12 @@ def _reserve_memory(bytes_max: int) -> Iterator[None]:
     loop = asyncio.get_running_loop()
     size = _USUAL_BYTES_MAX if bytes_max <= _USUAL_BYTES_MAX else DECOMPRESSED_BYTES_MAX
     count = budget.count_for(BufferKind.DECOMPRESSION, size, CONCURRENT_DECOMPRESSIONS_MAX)
-    batches = _decompression_semaphores.setdefault((loop, count), asyncio.Semaphore(count))
+    semaphore = _decompression_semaphores.setdefault((loop, count), asyncio.Semaphore(count))
     with contextlib.ExitStack() as undo:
 
         async def acquire() -> None:
-            await batches.acquire()
-            undo.callback(batches.release)
+            await semaphore.acquire()
+            undo.callback(semaphore.release)
 
-        wait(acquire())  # it may also raise after the acquisition
+        wait(acquire())  # `wait` may raise even after the acquisition; `undo` then releases
         yield

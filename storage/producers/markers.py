@@ -1,4 +1,7 @@
-"""Notes batches in the producer state: data, or the marker that ends a transaction. Pure."""
+"""Applies batches to a log's producer state. Pure.
+
+A batch has either data or a *marker*: the control record that commits or aborts a transaction.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +46,10 @@ def is_abort(marker: Marker | None) -> bool:
 def note_batch(
     producers: ProducerState, header: BatchHeader, marker: Marker | None, seen_ms: int
 ) -> AbortedTransaction | None:
-    """Note a batch of the log in the producer state. Returns the transaction that it aborts."""
+    """Apply a batch to the producer state.
+
+    Returns the transaction that the batch aborts, if any.
+    """
     if header.producer_id < 0:
         return None
     if marker is None:

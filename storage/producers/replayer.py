@@ -1,4 +1,8 @@
-"""Derives producers and aborted transactions from checked batches, and passes over damage."""
+"""Rebuilds a log's producer state and aborted transactions by replaying its verified batches.
+
+A damaged range of batches is skipped, and recorded as an `UnreplayedRange`. Such a range may have
+contained a *marker*, the record that commits or aborts a transaction.
+"""
 
 from __future__ import annotations
 
@@ -24,19 +28,22 @@ class UnreplayedRange:
     base_offset: int
     end_offset: int
     open_offset: int | None
-    """The first offset of the oldest transaction that may have ended there."""
+    """The first offset of the oldest transaction whose marker may be in the unreadable range.
+
+    None if no transaction was open, or if the range cannot contain a marker.
+    """
 
 
 def marker_at(batches: BatchWalker, position: int, header: BatchHeader) -> Marker | None:
     try:
         return read_marker(batches.read(position, header.size), 0, header)
-    except DecodeError as error:  # the batch is stored as it was sent, so do not stop
+    except DecodeError as error:  # the batch was written like this, so it is no disk damage
         logger.warning("%s, offset %d: %s", batches.file.path, header.base_offset, error)
         return None
 
 
 class Replayer:
-    """Applies batches to `producers`, which covers everything below `offset`."""
+    """Applies batches to `producers`, the state that results from all batches below `offset`."""
 
     def __init__(self, offset: int, producers: ProducerState, timestamp_ms: int) -> None:
         self.offset = offset
@@ -48,7 +55,11 @@ class Replayer:
     def note(
         self, segment: Segment, batches: BatchWalker, position: int, header: BatchHeader
     ) -> AbortedTransaction | None:
-        """Apply one batch. Its producer counts as seen when the segment was last written."""
+        """Apply one batch, and return the transaction that it aborts, if any.
+
+        The segment's modification time is used as the time at which the producer was last seen,
+        unless it lies in the future.
+        """
         seen_ms = self._timestamp_ms
         if segment.modified_ms is not None and segment.modified_ms < seen_ms:
             seen_ms = segment.modified_ms
@@ -60,7 +71,10 @@ class Replayer:
         self.unreplayed.append(UnreplayedRange(damage.base_offset, damage.end_offset, open_offset))
 
     def replay_segment(self, segment: Segment) -> None:
-        """Apply the rest of a segment, and add new damage to it. Blocks."""
+        """Apply a segment's batches from `offset` on, and record any damage in the segment.
+
+        Blocks.
+        """
         if self.offset < segment.next_offset:
             segment.add_damage(self.read(segment, segment.batches(), segment.next_offset))
 

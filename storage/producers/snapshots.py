@@ -1,7 +1,8 @@
 """Snapshots of a log's producer state: when they are taken, kept and used.
 
 A snapshot is taken when the log rolls, when it is closed, after a number of appended bytes, and
-when replay_limit.py asks for one. So no truncation reads a whole segment. These snapshots are kept:
+when replay_limit.py asks for one. After a truncation, the producer state is rebuilt from the latest
+snapshot, so no whole segment has to be read. These snapshots are kept:
 
 - the newest two at or below the recovery point, the only ones that a start after a crash trusts
   (SAFETY.md, rule 17);
@@ -37,7 +38,7 @@ class ProducerSnapshots:
         self.bytes_since_snapshot = 0  # bytes appended since the last snapshot
 
     def take(self, producers: ProducerState, offset: int, data: bytes | None = None) -> None:
-        """Note a snapshot of `producers`, which covers all records below `offset`.
+        """Store a snapshot of `producers`, the state after all records below `offset`.
 
         `data` is that snapshot, if the caller has encoded it.
         """

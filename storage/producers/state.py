@@ -7,6 +7,9 @@ the offsets of the first attempt. Five is the number of requests that Java's cli
 The batch headers and transaction markers of the log determine the whole state. A snapshot only
 saves time at a start.
 
+A *marker* is the record that commits or aborts a transaction. The "decided" entries of a snapshot
+are transactions that have a marker, but whose marker may not be below the high watermark yet.
+
 A snapshot, big endian::
 
     version uint8 = 1 | producer count uint32
@@ -18,8 +21,8 @@ A snapshot, big endian::
 
 The HTTP API derives a producer id from each idempotency key, so there can be one for every request.
 These ids begin at DERIVED_ID_MIN. A mirror copies years of producers in minutes, with ids from
-MIRRORED_ID_MIN on. Of both kinds, a log remembers only the DERIVED_PRODUCERS_MAX that appended
-last.
+MIRRORED_ID_MIN on. To bound its memory, a log keeps only the DERIVED_PRODUCERS_MAX most recently
+active producers of these two kinds together.
 
 Departure from Kafka: a producer expires by the time at which this broker last saw it, and not by
 the timestamps of its records. Those may be old when a producer replays old data.
@@ -38,7 +41,7 @@ from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import TRANSACTIONAL_BIT, BatchHeader
 
 BATCHES_KEPT = 5
-MIRRORED_ID_MIN = 1 << 48  # controllers allocate the ids below
+MIRRORED_ID_MIN = 1 << 48  # the ids that controllers allocate are below this
 DERIVED_ID_MIN = 1 << 62
 DERIVED_PRODUCERS_MAX = 10_000
 _SEQUENCE_MAX = 2**31 - 1
@@ -84,7 +87,9 @@ class Producer:
         self.seen_ms = seen_ms
         self.transaction_first_offset: int | None = None
         self.batch_metadata: tuple[tuple[int, int, int, int], ...] = ()
-        """The `_batch_metadata` of the last batches, oldest first."""
+        """(base sequence, last offset delta, base offset, max timestamp) of the last batches,
+        oldest first.
+        """
 
     @property
     def batches(self) -> list[AppendedBatch]:
@@ -113,12 +118,17 @@ class Producer:
         """Whether the producer has already appended this batch's first sequence, or a later one."""
         if not self.batch_metadata or header.producer_epoch != self.producer_epoch:
             return False
-        behind = (self.last_sequence - header.base_sequence) & _SEQUENCE_MAX  # sequences wrap
-        return behind <= _SEQUENCE_MAX // 2
+        sequences_behind = (
+            self.last_sequence - header.base_sequence
+        ) & _SEQUENCE_MAX  # sequences wrap
+        return sequences_behind <= _SEQUENCE_MAX // 2
 
 
 class ProducerState:
-    """The producers of one log. `check` only decides; `update` and `end_transaction` mutate."""
+    """The producers of one log.
+
+    `check` changes nothing; `update` and `end_transaction` apply batches.
+    """
 
     __slots__ = (
         "_changed_while_encoding",
@@ -131,12 +141,14 @@ class ProducerState:
 
     def __init__(self) -> None:
         self._producers: dict[int, Producer] = {}
-        self._derived_ids: OrderedDict[int, None] = OrderedDict()  # ascending by their last append
+        # Derived and mirrored producer ids, the least recently active first.
+        self._derived_ids: OrderedDict[int, None] = OrderedDict()
         self._open: dict[int, int] = {}  # producer id -> first offset, ascending by offset
         # (first offset, marker offset) of transactions that ended, until the marker is committed.
         # Both offsets ascend.
         self._ended_transactions: deque[tuple[int, int]] = deque()
-        self._changed_while_encoding: dict[int, Producer] | None = None  # during `encode_in_steps`
+        # The producers that have changed during `encode_in_steps`, or None if it does not run.
+        self._changed_while_encoding: dict[int, Producer] | None = None
         self.has_transactions = False
         """If False, no transaction is open or undecided."""
 
@@ -165,8 +177,9 @@ class ProducerState:
         Returns None if the batch may be appended. An unknown producer may begin with any sequence,
         since its history may have been deleted.
 
-        `is_coordinators` marks the offsets of a group that the coordinator writes for the producer.
-        As in Kafka, each such batch begins with sequence 0, so its sequence is not checked.
+        `is_coordinators` means that a group coordinator writes the batch, to commit consumer
+        offsets within the producer's transaction. As in Kafka, each such batch begins with sequence
+        0, so its sequence is not checked.
 
         Raises INVALID_PRODUCER_EPOCH if the batch is from an old incarnation of the producer.
         Raises OUT_OF_ORDER_SEQUENCE_NUMBER if an earlier batch is missing, or if the batch is a
@@ -203,10 +216,11 @@ class ProducerState:
     ) -> None:
         """Check that a marker may end the producer's transaction (KIP-98, KIP-890).
 
-        Raises INVALID_PRODUCER_EPOCH if the producer has a newer epoch than the marker. With
-        `is_bumped`, the marker's epoch must be above that of the transaction, so that a late marker
-        does not end the next transaction. Only at the highest epoch, 32,767, does a marker of the
-        same epoch end it.
+        Raises INVALID_PRODUCER_EPOCH if the producer has a newer epoch than the marker. `is_bumped`
+        means that the coordinator increments the producer epoch at the end of each transaction. The
+        marker's epoch then must be above that of the transaction, so that a late marker does not
+        end the next transaction. Only at the highest epoch, 32,767, does a marker of the same epoch
+        end it.
 
         Raises TRANSACTION_COORDINATOR_FENCED if a newer coordinator has already written a marker.
         """
@@ -233,10 +247,10 @@ class ProducerState:
         )
 
     def update(self, header: BatchHeader, seen_ms: int) -> None:
-        """Note a data batch that was appended. The leader has already checked it.
+        """Apply a data batch that was appended. The leader has already checked it.
 
         Earlier versions wrote a coordinator's transactional batches (offsets of a group) without a
-        sequence. For such a batch, only the transaction is noted.
+        sequence. For such a batch, only the transaction is recorded.
         """
         producer = self._producers.get(header.producer_id)
         if producer is None or header.producer_epoch != producer.producer_epoch:
@@ -277,7 +291,7 @@ class ProducerState:
         marker_offset: int,
         seen_ms: int,
     ) -> int | None:
-        """Note a commit or abort marker that was appended.
+        """Apply a commit or abort marker that was appended.
 
         Returns the first offset of the transaction that the marker ends, or None if none was open.
         """
@@ -297,7 +311,8 @@ class ProducerState:
 
     def _note_decided(self, first_offset: int, marker_offset: int) -> None:
         decided = self._ended_transactions
-        # A transaction that began later and ended earlier is never the oldest undecided one.
+        # Drop the entries that began after this transaction. They also ended before it, so none of
+        # them can ever be the oldest undecided transaction.
         while decided and decided[-1][0] > first_offset:
             decided.pop()
         decided.append((first_offset, marker_offset))
@@ -372,8 +387,8 @@ class ProducerState:
     def encode_in_steps(self) -> Generator[bytes | None]:
         """Yield None after each short step, and at last a snapshot of the state at that moment.
 
-        The state may change between the steps. A producer that changed is written again, and its
-        later entry counts. A producer that was forgotten meanwhile may remain.
+        The state may change between the steps. A producer that changed is written again, and
+        decoding uses its later entry. A producer that was forgotten meanwhile may remain.
         """
         ids, producers, parts = [*self._producers], [*self._producers.values()], []
         changed = self._changed_while_encoding = {}

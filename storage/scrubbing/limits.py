@@ -1,4 +1,7 @@
-"""How fast the scrubber may work. Pure.
+"""Rate limits for the scrubber, which periodically reads all logs to find damage. Pure.
+
+A *pass* reads all logs of a directory once, and a *piece* is the part of a log that one step reads.
+A pass is either scheduled by the scrub interval, or *requested* by an operator.
 
 A limit of bytes protects the disk. It does not protect the event loop: small batches cost a hundred
 times the CPU of large ones, and their check holds the interpreter's lock. So CPU has a limit too.
@@ -24,7 +27,8 @@ JOB_OVERHEAD_MS: Final = 0.5
 PIECE_CPU_MS: Final = 8.0
 """The CPU time to aim at for one piece.
 
-The event loop can interrupt a piece (`computing`). Smaller pieces cost more CPU in total.
+The event loop can take the GIL during a piece (`short_gil_switch_interval`). Smaller pieces cost
+more CPU in total.
 """
 PIECE_BYTES_MIN: Final = 32 << 10
 PIECE_BYTES_MAX: Final = 1 << 20
@@ -38,7 +42,9 @@ class CpuLimit:
         self.spent_ms = 0.0
         self._credit_ms = CREDIT_MS_MAX
         self._last_refill_ms = now_ms
-        self._window = (now_ms, process_ms)  # its start, and the CPU time of other work until then
+        # The start of the window for measuring the load, and the CPU time that everything but the
+        # scrubber had used by then.
+        self._window = (now_ms, process_ms)
         self._is_idle = False
 
     def spend(self, cpu_ms: float) -> None:

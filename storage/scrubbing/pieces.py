@@ -1,4 +1,8 @@
-"""Scrubs a log piece by piece. Reads bypass the page cache, which can hide damage on the disk."""
+"""Scrubs a log: reads it from the disk to find damage, one *piece* (a range of batches) at a time.
+
+Reads bypass the page cache, which can hide damage on the disk. A segment is *detached* if the
+broker has its file open, but that file was deleted or replaced on the disk.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,10 @@ async def scrub_piece(
     piece_bytes: int,
     in_thread: InThread,
 ) -> ScrubbedPiece:
-    """Mark the damage in about `piece_bytes` from `offset` on. Raises KAFKA_STORAGE_ERROR."""
+    """Check about `piece_bytes` from `offset` on, and record any damage in the log.
+
+    Raises KAFKA_STORAGE_ERROR.
+    """
     damage_count = log.directory.damage_count
     reads: list[int] = []
 
@@ -52,7 +59,7 @@ async def scrub_piece(
 
 
 async def scrub_folder(log: Log, is_ours: Callable[[], bool], in_thread: InThread) -> list[str]:
-    """Write damaged small files again, and open segments that have lost their name.
+    """Rewrite a log's damaged metadata files, and the files of its detached segments.
 
     Returns their paths. `is_ours` blocks, and returns whether the folder may still be written.
     Raises OSError.
@@ -65,7 +72,7 @@ async def scrub_folder(log: Log, is_ours: Callable[[], bool], in_thread: InThrea
 
 
 def _check_folder(log: Log, is_ours: Callable[[], bool]) -> tuple[list[str], list[Segment]]:
-    """Return the damaged small files and the detached segments.
+    """Return the damaged metadata files and the detached segments.
 
     The file with the topic id is repaired at once.
     """
@@ -94,10 +101,11 @@ async def _repair_from_cache(log: Log, offset: int, end_offset: int) -> None:
 
 
 class _UncachedFile:
-    """The part of a `VfsFile` that the check of one piece uses.
+    """Wraps a `VfsFile` for the check of one piece, so that reads bypass the page cache.
 
-    The kernel does not read ahead of a direct read, so the first one of a walk includes the whole
-    piece. A walk begins at an index entry, and reads beyond the piece's last batch.
+    The kernel does no read-ahead for such direct reads, so the first read fetches the whole piece.
+    It fetches a quarter more, because the check begins at an index entry before the piece, and
+    reads beyond the piece's last batch.
     """
 
     def __init__(self, file: VfsFile, piece_bytes: int, sizes: list[int]) -> None:
@@ -110,7 +118,8 @@ class _UncachedFile:
 
     def pread(self, size: int, position: int) -> bytes:
         if not 0 <= position - self._position <= len(self._data) - size:
-            is_whole = self._data or size > self._piece_bytes * 3 // 4  # as for blocks
+            # A later or a large read, such as one of whole checksum blocks, needs no read-ahead.
+            is_whole = self._data or size > self._piece_bytes * 3 // 4
             wanted = size if is_whole else max(size, self._piece_bytes * 5 // 4)
             self._position, self._data = position, read_uncached(self._file, wanted, position)
             self._sizes.append(len(self._data))

@@ -1,8 +1,12 @@
-"""The scrubber of a broker: one task for each log directory, which reads one piece at a time.
+"""The scrubber periodically reads all of a broker's logs from the disk, to find damage early.
 
-The scrubber only finds damaged batches (examining.py), and the broker repairs them. It repairs
-indexes and small files itself. Between two pieces it holds nothing but an offset, so retention,
-compaction and truncation never wait for it.
+Each log directory has one task. A *pass* checks all logs of the directory, or those of one topic.
+It is either scheduled by the scrub interval, or requested by an operator. A pass reads one *piece*
+of a log at a time, up to about 1 MB (pieces.py).
+
+The scrubber only finds damaged batches (examining.py), and the broker repairs them. The scrubber
+itself repairs indexes and small metadata files. Between two pieces it keeps only an offset, and no
+lock or file, so retention, compaction and truncation never wait for it.
 """
 
 from __future__ import annotations
@@ -44,7 +48,10 @@ SAVE_INTERVAL_MS_MIN: Final = 250
 SAVE_INTERVAL_MS_MAX: Final = 30_000
 IDLE_SAVE_MS: Final = 3_600_000
 OVERDUE_GRACE_MS: Final = 600_000
-"""The delay before the alert. It lets a small pass end after a long stop or a jump of the clock."""
+"""How long a scrub must be overdue before that is reported.
+
+After a long downtime or a jump of the clock, this gives a small pass the time to finish first.
+"""
 PASSES_MAX: Final = 16
 ATTEMPTS_MAX: Final = 5
 STALLED_READS_MAX: Final = 100
@@ -82,8 +89,10 @@ class Scrubber:
         self.cpu = cpu
         self.cpu_limit = CpuLimit(clock.now_ms(), 1000 * cpu.process_time() if cpu else 0)
         self.other_files: Callable[[LogDirectory], Awaitable[Sequence[str]]] | None = None
-        """Repairs files that storage does not know, and returns the paths of those that were
-        damaged in this directory."""
+        """A callback that checks and repairs the files that other packages keep in a directory.
+
+        It returns the paths of the damaged files.
+        """
         self.directories = [DirectoryScrub(self, directory) for directory in logs.directories]
         self._cut_files: list[str] = []
 
@@ -92,7 +101,10 @@ class Scrubber:
         return any(scrub.running() for scrub in self.directories)
 
     async def run(self, opened: asyncio.Event | None = None) -> None:
-        """Run until cancelled. A pass must not begin before the logs are `opened`."""
+        """Run until cancelled.
+
+        No pass begins before the event `opened` says that the logs are open.
+        """
         if opened is not None:
             await opened.wait()
         async with asyncio.TaskGroup() as group:
@@ -105,7 +117,9 @@ class Scrubber:
                 await asyncio.sleep(TICK_MS / 1000)
 
     def _prune_cut_paths(self) -> list[str]:
-        """Forget the files that are removed, and return the others."""
+        """Forget the `.cut` files (truncated ends of damaged logs) that are gone; return the
+        others.
+        """
         existing = []
         for directory in self.logs.directories:
             for path in [*directory.cut_paths]:
@@ -133,7 +147,7 @@ class Scrubber:
             scrub.directory.losses.clear()
 
     async def wait_until_saved(self) -> None:
-        """Wait up to a second until a change survives a crash."""
+        """Wait up to a second until the latest change of the scrub state is saved."""
         for _ in range(100):
             if any(scrub.changed.is_set() or scrub.is_saving for scrub in self.directories):
                 await asyncio.sleep(0.01)
@@ -176,11 +190,14 @@ class _PassPlan:
     """
 
     walk: ScrubPass
+    """The pass that this plan belongs to."""
     keys: list[PartitionKey]
     total_bytes: int
     piece_bytes: int = PIECE_BYTES_MIN
     failures: int = 0
+    """How often the current step has failed in a row."""
     repeats: int = 0
+    """How many reads in a row have not advanced the offset, because the log changed meanwhile."""
 
 
 class DirectoryScrub:
@@ -268,7 +285,7 @@ class DirectoryScrub:
         timestamp_ms = self._clock.timestamp_ms()
         state = await asyncio.to_thread(load_state, self._logs.vfs, self._path, timestamp_ms)
         if state.scrubbed_ms is None and not any(log.size_bytes for log in self._own_logs()):
-            state.scrubbed_ms = state.time_ms  # a new directory
+            state.scrubbed_ms = state.time_ms  # a new directory has nothing to scrub
             self.changed.set()
         for early_pass in self._state.passes:
             state.request(early_pass.topic)
@@ -297,6 +314,7 @@ class DirectoryScrub:
             replace_file(self._logs.vfs, self._path, content)
 
     def _is_foreign(self) -> bool:
+        """Whether the directory was removed, or another directory has taken its path. Blocks."""
         return marks.is_foreign(self._logs.vfs, self.directory.path, self.directory.directory_id)
 
     def _own_logs(self) -> list[Log]:
@@ -318,6 +336,7 @@ class DirectoryScrub:
     # Limits
 
     def _is_late(self, scrub_pass: ScrubPass) -> bool:
+        """Whether the pass has already taken more than half of the scrub interval."""
         return 0 < self._scrubber.interval_ms < 2 * (self._state.time_ms - scrub_pass.began_ms)
 
     async def _wait_for_limits(self, scrub_pass: ScrubPass) -> bool:
@@ -347,15 +366,15 @@ class DirectoryScrub:
 
     async def _in_thread(self, job: Callable[[], T]) -> T:
         """Run `job`, and charge its CPU time to the limit."""
-        seconds = float if self._scrubber.cpu is None else self._scrubber.cpu.thread_time
+        cpu_clock = float if self._scrubber.cpu is None else self._scrubber.cpu.thread_time
 
         def measured() -> T:
-            began = seconds()
+            began = cpu_clock()
             try:
                 with short_gil_switch_interval():
                     return job()
             finally:
-                self._cpu_ms += 1000 * (seconds() - began)
+                self._cpu_ms += 1000 * (cpu_clock() - began)
 
         before_ms = self._cpu_ms
         try:
@@ -400,7 +419,9 @@ class DirectoryScrub:
             logger.info("scrubbed %d bytes of %s", scrub_pass.checked_bytes, self.directory.path)
 
     def _note_outcome(self, plan: _PassPlan, error: Exception | None) -> None:
-        """Report on the current log at once, since the end of its pass may be days away."""
+        """Report the result for the current log at once, since the end of the pass may be days
+        away.
+        """
         if not plan.keys or (log := self._logs.get_log(*plan.keys[-1])) is None:
             return
         failing = log.directory.failing_work

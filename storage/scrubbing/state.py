@@ -1,7 +1,11 @@
-"""What the scrubber remembers of one folder: its passes, and the damage that was found there.
+"""The scrubber's saved state for one folder: its progress, and the damage found there.
+
+The scrubber periodically reads all logs from the disk to find damage. One such reading is a *pass*.
+A pass is either scheduled by the scrub interval, or *requested* by an operator.
 
 The file is a line of JSON and a line with its CRC-32C. Without a readable file, a pass is due. A
-file that is out of date only names an earlier pass, so it is never wrong.
+file that is out of date is harmless: it describes an earlier pass, so some data is only checked
+again sooner.
 """
 
 from __future__ import annotations
@@ -26,7 +30,7 @@ DAMAGE_COUNT_ALERT: Final = 3
 
 @dataclass(slots=True)
 class ScrubPass:
-    """One walk over the logs of a directory, in the order of their keys."""
+    """One reading of a directory's logs, in the order of their topic ids and partitions."""
 
     began_ms: int
     is_requested: bool = False
@@ -36,8 +40,8 @@ class ScrubPass:
     """The log that is being read. All logs with a lower key are done."""
     offset: int = 0
     end_offset: int = 0
-    """The end offset of the current log when the pass reached it. A fast producer must not keep the
-    pass in that log.
+    """The end offset of the current log when the pass reached it. The pass stops there. Otherwise a
+    fast producer could keep the pass in that log forever.
     """
     checked_bytes: int = 0
     error: str = ""
@@ -53,15 +57,17 @@ class ScrubState:
     timestamp_ms: int
     """The wall time of the last `advance`."""
     time_ms: int = 0
-    """The folder's own clock. It follows the faster of wall time and monotonic time, and never
-    goes back. A clock that was wrong can therefore make a pass early, but not late."""
+    """The clock by which passes are scheduled. It advances by the elapsed wall time or monotonic
+    time, whichever is larger, and never goes back. A clock that was wrong can therefore make a pass
+    early, but not late.
+    """
     scrubbed_ms: int | None = None
     """When the last complete pass began."""
     finished_ms: int | None = None
     error: str = ""
     """Why a pass left something out. Only a pass over everything clears it."""
     was_stopped: bool = False
-    """Whether a stop has ended the last requested pass."""
+    """Whether an operator stopped the last requested pass before its end."""
     paused_until_ms: int = 0
     passes: list[ScrubPass] = field(default_factory=list)
     damage: list[list[int]] = field(default_factory=list)
@@ -103,7 +109,7 @@ class ScrubState:
         self.paused_until_ms = self.time_ms + min(interval_ms, DAY_MS)
 
     def running(self) -> list[ScrubPass]:
-        """Return the passes that are in progress. They read in turn.
+        """Return the passes that are in progress. They alternate, one read each.
 
         The scheduled pass waits while a requested pass covers all logs.
         """
@@ -115,6 +121,10 @@ class ScrubState:
         return [*self.passes]
 
     def finish(self, done: ScrubPass) -> None:
+        """Remove a finished pass.
+
+        A pass over all logs also makes the scheduled pass unnecessary.
+        """
         self.passes = [scrub_pass for scrub_pass in self.passes if scrub_pass is not done]
         if done.error or done.topic is None:
             self.error = done.error

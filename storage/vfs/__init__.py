@@ -1,8 +1,8 @@
 """The only access to the disk: a small file system interface.
 
 `OsVfs` is the machine's file system. Tests use one in memory, which loses data that was not synced
-and fails on command. Logs, indexes, marks and the Raft journal use this interface.
-Only LMDB does its own input and output (see storage/README.md).
+and fails on command. Logs, indexes, metadata files and the Raft journal use this interface. Only
+LMDB does its own input and output (see storage/README.md).
 """
 
 from storage.vfs.btrfs import commit_freed_space, disable_copy_on_write, disable_copy_on_write_in

@@ -1,4 +1,7 @@
-"""Requests that help on a full btrfs. Other file systems reject them, and nothing changes."""
+"""System calls that help when a btrfs disk is full.
+
+Other file systems reject them without effect.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,8 @@ def disable_copy_on_write(fileno: Callable[[], int]) -> None:
 def commit_freed_space(fileno: Callable[[], int]) -> None:
     """Start a btrfs commit, so that freed space shows as free. This does not wait for the commit.
 
-    `fileno` returns the descriptor of any file there. By default, btrfs commits every 30 s.
+    `fileno` returns the descriptor of any file on that file system. By default, btrfs commits every
+    30 s.
     """
     with contextlib.suppress(OSError):
         start_btrfs_commit(fileno())

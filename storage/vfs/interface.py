@@ -67,12 +67,15 @@ class VfsFile(Protocol):
     def write(self, data: Buffer) -> int:
         """Write at the end of the file.
 
-        Returns the number of bytes written, which may be too small.
+        Returns the number of bytes written, which may be fewer than `data` has.
         """
         ...
 
     def pwrite(self, data: Buffer, position: int) -> int:
-        """Write at `position`. Returns the number of bytes written, which may be too small."""
+        """Write at `position`.
+
+        Returns the number of bytes written, which may be fewer than given.
+        """
         ...
 
     def truncate(self, size: int) -> None:
@@ -183,7 +186,7 @@ class Vfs(Protocol):
         ...
 
 
-# Procedures on a Vfs that are easy to get wrong.
+# Helpers for file operations that are easy to get wrong.
 
 
 def write_all(file: VfsFile, data: Buffer) -> None:

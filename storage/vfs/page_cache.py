@@ -1,11 +1,11 @@
-"""Reads that never wait for the disk, and copies that spare the page cache.
+"""Reads that never wait for the disk, and writes that bypass the page cache.
 
 The event loop must not wait for the disk, but a look-up in a log reads indexes and batch headers in
 many places. `run_from_page_cache` runs such a look-up, and ends it with `NotCached` at the first
 read that would wait. A thread then loads those bytes, and the look-up starts again
 (storage/lookups.py).
 
-If the system has no such reads, everything counts as cached.
+If the operating system has no non-blocking file reads, all data is treated as cached.
 """
 
 from __future__ import annotations
@@ -48,8 +48,8 @@ this_thread: Final = _ThreadState()
 def run_from_page_cache(look_up: Callable[[], T]) -> T:
     """Run `look_up` with reads from the page cache alone, and return its result.
 
-    Raises NotCached at the first read that would wait, so `look_up` must be safe to end at any
-    read.
+    Raises NotCached at the first read that would wait, so `look_up` must tolerate being aborted at
+    any read.
     """
     before, this_thread.may_wait = this_thread.may_wait, False
     try:
@@ -98,7 +98,7 @@ def is_cached(descriptor: int, position: int, size: int = 1) -> bool:
 
 
 def read_cached_into(file: VfsFile, target: memoryview, position: int) -> int:
-    """Fill as much of `target` as is certain to need no disk, and return the number of bytes."""
+    """Fill `target` as far as the page cache has the bytes, and return the number of bytes read."""
     try:
         return _read_into(file.fileno(), (target,), position) or 0
     except io.UnsupportedOperation:  # a file in memory
@@ -118,7 +118,8 @@ def read_into(file: VfsFile, target: memoryview, position: int) -> int:
 def write_uncached(file: VfsFile, data: Buffer, position: int) -> None:
     """Write bytes that nobody reads soon, so that they displace no log in the page cache.
 
-    That needs an aligned `data` and `position`. Other bytes are written through the page cache.
+    A direct write needs `data` and `position` to be aligned. Unaligned bytes are written through
+    the page cache.
     """
     rest = memoryview(data)
     with contextlib.suppress(io.UnsupportedOperation):

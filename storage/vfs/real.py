@@ -46,8 +46,9 @@ class OsFile:
                 self._written_paths.add(path)  # an earlier process may have left reserved space
 
     def __del__(self) -> None:
-        # Readers keep a reference to this object, not to the descriptor's number. Closing it only
-        # with the last reference prevents that the number is reused while they read.
+        # Readers keep a reference to this object, not to the descriptor's number. The descriptor is
+        # closed only with the last reference, so its number cannot be reused for another file while
+        # they read.
         self.close()
 
     def fileno(self) -> int:
@@ -114,7 +115,8 @@ class OsFile:
 
     def _add_path_to_error(self, error: OSError) -> None:
         """Add the path to the error of a call on the descriptor, so that reports name the file."""
-        if error.errno not in (None, errno.ENOMEM):  # with a path, ENOMEM would be retried
+        # `is_shortage` retries ENOMEM with a path, which a failed sync must not be.
+        if error.errno not in (None, errno.ENOMEM):
             error.filename = self.path
 
     def size(self) -> int:
@@ -205,14 +207,16 @@ class OsVfs:
         if not written:
             return max(0, stats.f_bavail * stats.f_frsize - uncounted_bytes(path))
         reserved_bytes = preallocated_bytes(written)
-        # XFS may have reserved or released space meanwhile, which must not count twice.
+        # XFS may have reserved or released space between the two calls. Use the lower value, so
+        # that no space is counted both as free and as reserved.
         return min(stats.f_bavail, os.statvfs(path).f_bavail) * stats.f_frsize + reserved_bytes
 
     def capacity_of(self, path: str) -> Capacity:
         stats = os.statvfs(path)
         has_limit = stats.f_files > 0
         if written_paths(path, os.stat(path).st_dev) is not None:
-            # XFS creates inodes in free blocks. Below its own limit, it reports how many would fit.
+            # XFS creates inodes on demand in free blocks, and normally reports how many would fit
+            # there. Only a much lower number means that it has a real inode limit.
             has_limit = stats.f_favail < stats.f_bavail * stats.f_frsize // _XFS_INODE_BYTES // 2
         inodes = Inodes(stats.f_files, stats.f_favail) if has_limit else None
         return Capacity(stats.f_blocks * stats.f_frsize, inodes)
@@ -239,5 +243,8 @@ class OsVfs:
 
 
 def _random_identity() -> str:
-    """Return a new identity at each call, so that every crash counts as a power cut."""
+    """Return a new random id, for a system that provides no boot id or mount id.
+
+    The id never matches a stored one, so every crash is treated like a power cut.
+    """
     return f"unknown-{uuid.uuid4()}"

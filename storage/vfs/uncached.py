@@ -1,7 +1,7 @@
-"""Reads of what the disk holds. They neither use the page cache nor add to it.
+"""Direct reads from the disk, which neither use the page cache nor add to it.
 
-A cached page hides the damage below it until the kernel drops the page. Where the file system has
-no direct reads, and for files in memory, these are ordinary reads.
+A cached page hides damage on the disk until the kernel drops the page. Where the file system has no
+direct reads, and for files in memory, these are ordinary reads.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ UNREADABLE_PAGES_MAX: Final = 16
 def read_uncached(file: VfsFile, size: int, position: int) -> bytes:
     """Read from the disk, bypassing the page cache. Blocks.
 
-    The kernel first writes the range's unwritten pages. A page that the disk cannot read is
+    The kernel first writes the range's dirty pages to the disk. A page that the disk cannot read is
     returned as zeros, so that it fails its checksum like any other damage.
     """
     try:

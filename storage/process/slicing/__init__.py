@@ -1,6 +1,9 @@
-"""Spreads long work over several turns of the event loop, so that it delays nobody for long.
+"""Splits long computations into short slices, so that they do not block the event loop.
 
-"Long work" in docs/internals/architecture.md explains the rules.
+A *turn* is one iteration of the event loop. A *slice* is the time, about TURN_MS, for which a
+computation runs before it *pauses* and lets other tasks run. steps.py has helpers that pause at a
+visible `await` or `yield`. work.py has `Work`, which lets ordinary functions pause. "Long work" in
+docs/internals/architecture.md explains the rules.
 """
 
 from storage.process.slicing.guard import no_pauses

@@ -1,4 +1,9 @@
-"""Forbids pauses in functions that other tasks must not see half done."""
+"""Forbids pauses in functions that other tasks must not see half done.
+
+Long synchronous code can run as a `Work` (work.py). It can then *pause* at any call depth, which
+lets other tasks of the event loop run, as an `await` does. A function that changes shared state in
+several steps is decorated with `no_pauses`, and a pause inside it is reported as a bug.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +30,9 @@ _reported: Final[set[str]] = set()
 def no_pauses(function: FunctionT) -> FunctionT:
     """Forbid pauses in `function` and in all that it calls.
 
-    This adds no cost to a call: a pause looks for such functions on its stack. A `Work` that the
-    function starts has its own stack and may pause, since the function continues meanwhile.
+    This adds no cost to a call: instead, each pause searches the call stack for a decorated
+    function. A `Work` that the function starts has its own stack and may pause, since its pauses do
+    not suspend the function.
     """
     _no_pause_code[id(function.__code__)] = function.__code__
     return function
@@ -48,7 +54,8 @@ def may_pause() -> bool:
 def report_misplaced_pause(bug: str) -> None:
     """Report a misplaced pause: raise in tests, and log it once in a node.
 
-    Skipping a pause is safe, but failing inside a mutator is not.
+    In a node, the pause is only skipped, which is safe. An exception could leave shared state half
+    changed.
     """
     if is_strict:
         raise InvariantError(bug)

@@ -1,7 +1,14 @@
-"""Lets a caller choose whether a function pauses: never, in slices, or by giving up.
+"""Lets the caller of a long computation choose how it shares the event loop.
 
-Code on record batches runs in appends, in requests and in threads. Only its caller knows whether
-other tasks may run in the middle, so it receives a `Pace` and does not call `pause`.
+Code that processes record batches is called in appends, in request handlers and in threads. Only
+its caller knows whether other tasks may run in the middle of it. Such code therefore receives a
+`Pace`, and reports its progress to it. There are three kinds:
+
+- `AT_ONCE` runs the computation to its end without interruption.
+- `SLICED` *pauses* it about every 2 ms, so that other tasks of the event loop run. This works only
+  inside a `Work` (work.py), which runs synchronous code that can be suspended.
+- `BriefPace` aborts it with `TooLong` as soon as it turns out to be long. The caller can then start
+  it again with `SLICED`.
 """
 
 from __future__ import annotations
@@ -16,21 +23,31 @@ from storage.process.slicing.work import pause, wait
 T = TypeVar("T")
 
 BRIEF_STEPS_MAX: Final = 512
-"""The most steps of brief work. A step is a record or a header, and takes about a microsecond."""
+"""The most steps that a `BriefPace` allows.
+
+A step is the processing of one record or header, and takes about a microsecond.
+"""
 
 
 class TooLong(Exception):
-    """Work that had to be brief would take long. The caller must start it again, in slices."""
+    """A computation that had to be brief would take long.
+
+    The caller must restart it with `SLICED`.
+    """
 
 
 class Pace:
     """Decides whether long work pauses. This base class never pauses, and uses no other thread."""
 
     def step(self, count: int) -> None:
-        """Report `count` steps."""
+        """Report that `count` more steps were done. A subclass may pause or raise TooLong here."""
 
     def in_thread(self, threads: Executor, function: Callable[[], T]) -> T:
-        """Call a slow function that releases the GIL for most of its time."""
+        """Call a slow function that releases the GIL for most of its time.
+
+        This base class calls it directly. `SLICED` runs it in `threads`, and `BriefPace` raises
+        TooLong.
+        """
         return function()
 
 

@@ -1,4 +1,8 @@
-"""Long work whose pauses are visible: each is an `await` or a `yield`."""
+"""Helpers that split a long loop into slices, with a visible `await` or `yield` between them.
+
+A *slice* lasts about TURN_MS, and other tasks run after it. A *turn* is one iteration of the event
+loop. For code that must pause deep inside ordinary functions, see work.py.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,11 @@ Steps: TypeAlias = Generator[None, None, T]
 """A generator that yields after about TURN_MS of work. Small work never yields."""
 
 ITEMS_PER_TURN: Final = 250
-"""`for_each` also ends a slice after this many items, since virtual time never ends a slice."""
+"""`for_each` also ends a slice after this many items.
+
+In tests with a simulated clock, time does not advance during a slice, so the time limit would never
+end it.
+"""
 
 
 async def for_each(items: Iterable[T], work: Callable[[T], object]) -> None:
@@ -52,7 +60,10 @@ async def run_steps(steps: Steps[T]) -> T:
 
 
 def steps_for_each(items: Iterable[T], work: Callable[[T], object], per_step: int) -> Steps[None]:
-    """Call `work` with each item. `items` must not change until the last step."""
+    """Call `work` with each item, and yield after every `per_step` items.
+
+    `items` must not change until the last step.
+    """
     for number, item in enumerate(items):
         if number and not number % per_step:
             yield

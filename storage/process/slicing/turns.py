@@ -1,7 +1,9 @@
-"""Divides the turns of the event loop among the work that wants to continue.
+"""Schedules long computations on the event loop, so that they do not delay small requests.
 
-Work that has just started shares one slice of each turn, and work that has paused shares another.
-The length of a turn therefore does not grow with the number of large requests.
+A *turn* is one iteration of the event loop. *Work* is a computation that runs in *slices* of at
+most TURN_MS, and pauses between them (work.py). In each turn, all newly started work shares one
+slice, and all work that resumes after a pause shares another. The length of a turn therefore does
+not grow with the number of large requests.
 """
 
 from __future__ import annotations
@@ -19,21 +21,25 @@ TURN_MS: Final = 2
 RESUMED_SLICE_MS_MIN: Final = 0.25
 """The shortest slice for work that has paused.
 
-Such work gets as much time as everything else took in the last turn, between this length and
-TURN_MS. A small request needs about ten turns on three brokers, and waits for a slice in each.
+Its slice is as long as the time that all other tasks took in the last turn, but at least this long
+and at most TURN_MS. The slice is kept short on a quiet loop because a small request needs about ten
+turns on three brokers, and each of those turns is delayed by one slice.
 """
 RESUMED_PER_TURN_MAX: Final = 4
-"""How many pieces of short work, and of long work, continue in one turn."""
+"""How many short computations, and how many long ones, are resumed in one turn."""
 SHORT_WORK_MS: Final = 20
-"""Work is short until it has had this much time. Short work takes turns with all other short work.
-Long work waits until fewer than RESUMED_PER_TURN_MAX others have begun, which limits its memory."""
+"""Work is *short* until it has been granted this much time, and *long* afterwards.
+
+Short work is resumed round-robin. At most RESUMED_PER_TURN_MAX long computations proceed at a time,
+and the others wait until one ends. That limits the memory that they use.
+"""
 
 on_paused_work: Callable[[bool], None] | None = None
 """Called with True when work begins to wait for a slice, and with False when none waits."""
 
 
 class SharedTurns:
-    """Lets tasks that wake together share TURN_MS of each turn."""
+    """Limits a group of tasks that wake together to a total of TURN_MS in each turn."""
 
     def __init__(self) -> None:
         self._ends_ms: int | None = None
@@ -65,6 +71,7 @@ class TurnScheduler:
         self._slice_ends = 0.0
 
     def new_work_deadline(self) -> float:
+        """Return the end of the slice that all newly started work shares in this turn."""
         if self._new_work_ends is None:
             self._new_work_ends = self.now() + TURN_MS / 1000
             self.loop.call_soon(setattr, self, "_new_work_ends", None)
@@ -73,7 +80,9 @@ class TurnScheduler:
     def next_slice(self, is_long: bool, *, has_begun: bool) -> asyncio.Future[float]:
         """Return a future that completes when the work may continue.
 
-        Its result is the length of the work's slice in milliseconds.
+        `has_begun` means that the work has already run a slice as long work, so it keeps its place
+        at the front of the queue. The future's result is the length of the work's slice in
+        milliseconds.
         """
         future: asyncio.Future[float] = self.loop.create_future()
         if has_begun:
@@ -109,7 +118,7 @@ class TurnScheduler:
 def precise_timer(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:
     """Return a clock that advances within a turn of the loop.
 
-    The time of asyncio's own loops is exact, or virtual. uvloop's time does not change within a
-    turn.
+    The time of asyncio's own loops is exact, or simulated in tests. uvloop's time does not change
+    within a turn.
     """
     return loop.time if isinstance(loop, asyncio.BaseEventLoop) else time.perf_counter

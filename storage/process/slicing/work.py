@@ -1,5 +1,9 @@
 """Runs an ordinary function in a greenlet, so that it can pause at any depth.
 
+A `Work` runs a long synchronous function on the event loop in *slices* of about 2 ms. The function
+calls `pause`, or iterates over `paced(items)`. If its slice is used up, it is suspended there and
+other tasks run. A *step* is one item that the function has processed.
+
 A pause is like an await: shared state may change during it. Outside `Work`, `pause` and `paced` do
 nothing, so the same function serves small requests at full speed.
 """
@@ -24,7 +28,9 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 STEPS_BEFORE_FIRST_PAUSE: Final = 64
-"""Work pauses only after this many steps, so that a busy loop never delays a small request."""
+"""Work pauses only after this many steps, so that a small request runs to its end even if the event
+loop is busy.
+"""
 _IDLE_GREENLETS_MAX: Final = 8
 _detached_tasks: Final[set[asyncio.Task[None]]] = set()  # the loop refers to tasks only weakly
 _SORT_RUN_ITEMS: Final = 4_000
@@ -42,8 +48,9 @@ def pause(steps: int = 1) -> None:
 def paced(items: Iterable[T]) -> Iterable[T]:
     """Return the items with a `pause` before each.
 
-    Copy a collection first if other tasks change it. An empty collection pauses once, so only the
-    innermost of nested loops needs `paced`.
+    Copy a collection first if other tasks change it. An empty collection also calls `pause` once.
+    In nested loops, it is therefore enough to use `paced` in the innermost loop, even if that loop
+    is often empty.
     """
     if guard.is_strict:
         guard.may_pause()
@@ -71,9 +78,10 @@ def paced_sorted(items: Iterable[str]) -> Iterable[str]:
 
 
 def check_after_pauses(check: Callable[[set[T]], None], item: T) -> None:
-    """After each later pause of the current work, call `check` with the items given for it.
+    """Register `check` to run after each later pause of the current work.
 
-    `check` raises an exception, which ends the work, if a fact that the work relies on has changed.
+    `check` receives the set of all items that were registered with it. It must raise an exception
+    if a fact that the work relies on has changed during the pause. The exception ends the work.
     """
     if _thread.work is not None:
         _thread.work.checks.setdefault(check, set()).add(item)
@@ -85,9 +93,11 @@ def current_work() -> Work[Any] | None:
 
 
 def start(function: Callable[[], T]) -> T | Coroutine[Any, Any, T]:
-    """Call a function that may pause. Return its result, or the rest of the work if it has paused.
+    """Call a function that may pause.
 
-    Inside other work, the function pauses that work.
+    Returns its result if it ends without a pause. Otherwise returns a coroutine that runs the rest.
+    If the caller already runs inside a `Work`, the function is called directly, and its pauses
+    suspend that `Work`.
     """
     if current_work() is not None:
         return function()
@@ -114,7 +124,8 @@ async def run_coroutine(coroutine: Coroutine[Any, Any, T]) -> T:
 class Work(Generic[T]):
     """A function that runs in slices. Await it once, for its result.
 
-    `advance` runs the first slice without a task. A cancellation is raised at the function's pause.
+    `advance` runs the first slice without a task. If the awaiting task is cancelled, CancelledError
+    is raised inside the function, at the point where it paused.
     """
 
     __slots__ = (
@@ -136,15 +147,18 @@ class Work(Generic[T]):
         self._outcome: tuple[Any, BaseException | None] | None = None
         self._steps = 0
         self._granted_ms = 0.0
-        self._has_begun = False  # as long work
+        self._has_begun = False  # whether it has run a slice as long work (turns.py)
         self._turns: TurnScheduler | None = None
         self._slice_deadline: float | None = None
-        """The end of the current slice, or None if the work shares the slice of new work."""
+        """The end of the current slice, or None if the work uses the slice that all newly started
+        work shares.
+        """
         self.checks: dict[Callable[[set[Any]], None], set[Any]] = {}
         self.used_seconds = 0.0
         """For how long the work has occupied the loop."""
 
     def step(self, steps: int) -> None:
+        """Count `steps`, and pause if the current slice is used up."""
         self._steps += steps
         if self._steps > STEPS_BEFORE_FIRST_PAUSE:
             turns = self._turns = self._turns or _turns()
@@ -207,6 +221,7 @@ class Work(Generic[T]):
             _thread.idle.append(worker)
 
     def call(self) -> None:
+        """Run the function in the current greenlet, and store its result or exception."""
         try:
             self._outcome = self._function(), None
         except BaseException as error:
@@ -255,7 +270,9 @@ def _paced(items: Iterable[T], work: Work[Any]) -> Iterator[T]:
 
 
 class _Yielded:
-    """Passes what a coroutine has yielded on to its task."""
+    """An awaitable that forwards one value, which a nested coroutine has yielded, to the asyncio
+    task.
+    """
 
     def __init__(self, value: Any) -> None:
         self._value = value
