@@ -75,9 +75,8 @@ class RunFilter:
                 if attributes & CONTROL_BIT:
                     is_fast_path = False
                 elif batches.transactions.is_aborted(producer_id, last_offset):
-                    is_fast_path = (
-                        mark > last_mark
-                    )  # an aborted batch with marks needs the full rules
+                    # An aborted batch that has marks needs the full rules.
+                    is_fast_path = mark > last_mark
             if mark > last_mark and is_fast_path and last_offset not in last_offsets:
                 if run_start < start:
                     yield data[run_start:start]

@@ -118,9 +118,8 @@ class Producer:
         """Whether the producer has already appended this batch's first sequence, or a later one."""
         if not self.batch_metadata or header.producer_epoch != self.producer_epoch:
             return False
-        sequences_behind = (
-            self.last_sequence - header.base_sequence
-        ) & _SEQUENCE_MAX  # sequences wrap
+        # Sequences wrap around.
+        sequences_behind = (self.last_sequence - header.base_sequence) & _SEQUENCE_MAX
         return sequences_behind <= _SEQUENCE_MAX // 2
 
 
