@@ -102,9 +102,9 @@ class SchemasLeader:
         The id changes if the topic is replaced, if an election may have truncated the log, and
         before compaction may remove a tombstone that the reader has not read.
         """
-        era_ms = max(partition.usable_log.config.delete_retention_ms // 2, LOG_ID_PERIOD_MS_MIN)
-        era = self._clock.timestamp_ms() // era_ms
-        return topic_id + struct.pack(">iq", partition.leader_epoch, era)
+        period_ms = max(partition.usable_log.config.delete_retention_ms // 2, LOG_ID_PERIOD_MS_MIN)
+        period = self._clock.timestamp_ms() // period_ms
+        return topic_id + struct.pack(">iq", partition.leader_epoch, period)
 
     async def _append(
         self, log_id: bytes, partition: Partition, leader_epoch: int, request: SchemasRequest

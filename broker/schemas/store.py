@@ -167,6 +167,7 @@ class SchemaStore:
         await self._metadata.wait_offset(request.metadata_offset, _TIMEOUT_MS)
         if request.is_survey:
             listed = await self._groups.list_groups()
+            # `Work` and `paced` pause a long loop, so that other tasks can run.
             return await Work(
                 lambda: SchemasResponse(
                     registry_groups=[

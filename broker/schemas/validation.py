@@ -94,8 +94,8 @@ class SchemaValidator:
         ):
             return False
         for rule in config.schema_rules:
-            run = None if rule.is_full else self._runs.get(rule.part)
-            matched = run and run.match(batch, HEADER_SIZE)
+            pattern = None if rule.is_full else self._runs.get(rule.part)
+            matched = pattern and pattern.match(batch, HEADER_SIZE)
             if not matched or matched.end() != len(batch):
                 return False
             schema_id = int.from_bytes(matched[1])
@@ -201,8 +201,8 @@ class SchemaValidator:
             threading.Thread(
                 target=lambda: self._runs.update({part: compile_run_pattern(part)}), daemon=True
             ).start()
-        run = self._runs[part]
-        schema_ids = run and match_schema_ids(run, data, count, pace.step, SCHEMAS_MAX)
+        pattern = self._runs[part]
+        schema_ids = pattern and match_schema_ids(pattern, data, count, pace.step, SCHEMAS_MAX)
         return schema_ids or read_schema_ids(data, count, part, pace.step)
 
     def _catch_up(self) -> None:

@@ -63,7 +63,7 @@ def compile_run_pattern(part: str) -> re.Pattern[bytes]:
 
     `part` is "key" or "value". Group 1 captures the id. Compiling takes about 0.1 s.
     """
-    head = _VARINT + b"." + _VARINT + _VARINT
+    record_prefix = _VARINT + b"." + _VARINT + _VARINT
     small = rb"(?:%s|%s)" % (_NULL, _short_field_pattern())
     header = rb"(?!.__(?:key|value)_schema_id)(?:%s)%s" % (_short_field_pattern(), small)
     headers = b"|".join(
@@ -71,7 +71,7 @@ def compile_run_pattern(part: str) -> re.Pattern[bytes]:
     )
     same_id = rb"(?=%s\1)" % _SHORT_VARINT
     if part == "key":
-        before = head
+        before = record_prefix
         fields = rb"%s(?:%s)(?:%s|%s)" % (
             same_id,
             _short_field_pattern(_FRAME_BYTES),
@@ -79,7 +79,7 @@ def compile_run_pattern(part: str) -> re.Pattern[bytes]:
             small,
         )
     else:
-        before = head + small
+        before = record_prefix + small
         fields = rb"%s(?:%s(?:%s|%s)|%s)" % (
             small,
             same_id,
@@ -92,7 +92,9 @@ def compile_run_pattern(part: str) -> re.Pattern[bytes]:
     first_id = rb"(?=%s(?!%s)%s(\0....))" % (before, _NULL, _SHORT_VARINT)
     # An atomic group replaces the possessive `++`, which Python before 3.11.5 gets wrong for a
     # group.
-    return re.compile(rb"%s(?>%s%s(?:\0|%s))+" % (first_id, head, fields, headers), re.DOTALL)
+    return re.compile(
+        rb"%s(?>%s%s(?:\0|%s))+" % (first_id, record_prefix, fields, headers), re.DOTALL
+    )
 
 
 def match_schema_ids(

@@ -131,15 +131,15 @@ class Worker:
         self._thread.submit(self._stop)
 
     def _check(self, job: Job) -> _TurnResult:
-        first = self._unfinished_jobs.pop(_digest(job), 0) if self._unfinished_jobs else 0
+        first_index = self._unfinished_jobs.pop(_digest(job), 0) if self._unfinished_jobs else 0
         try:
-            turn = self._exchange(job, first)
+            turn = self._exchange(job, first_index)
         except (OSError, ValueError) as error:
             status = self._stop()
             cause = f"its process failed: {error if status is None else f'exit code {status}'}"
             if status == -signal.SIGALRM:
                 cause = f"the check took over {BATCH_SECONDS_MAX} s"
-            turn = _TurnResult(refused=0, faults=[], next_index=first, obstacle=cause)
+            turn = _TurnResult(refused=0, faults=[], next_index=first_index, obstacle=cause)
         # The reason is logged, because some clients discard the one in the response.
         if turn.obstacle and time.monotonic() >= self._next_warning:
             self._next_warning = time.monotonic() + _WARNING_INTERVAL_SECONDS

@@ -1,6 +1,8 @@
 """Applies committed entries to the controller's state machine and to the set of voters.
 
-It also keeps the parts of a command whose last part is not applied yet.
+The entries come from the controllers' Raft log. A *command* is a change of the cluster's metadata.
+A large command is split over several entries (commands.py), so this module buffers its parts until
+the last one is applied.
 """
 
 from __future__ import annotations
@@ -18,23 +20,29 @@ _log = logging.getLogger(__name__)
 
 
 class AppliedState:
-    """Committed entries change this state through `apply` alone. `apply` returns errors instead of
-    raising them, because an exception ends the voter. Only a ConfigError of the state machine ends
-    the voter on purpose: this node cannot apply the entries that follow."""
+    """The state that results from all applied entries: the metadata and the set of voters.
+
+    `apply` returns errors instead of raising them, because an exception would stop this
+    controller's Raft thread. Only a ConfigError of the state machine is raised, and on purpose:
+    it means that this node cannot apply the entries that follow.
+    """
 
     def __init__(self, machine: StateMachine) -> None:
         self._machine = machine
         self._assembler = CommandAssembler()
         self.voters: tuple[int, VoterSet] | None = None
-        """The last applied set of voters and the index of its entry; None while the founders are
-        the voters."""
+        """The index and the content of the last applied entry with a set of voters.
+
+        It is None if there was none, so that the voters with which the cluster was formatted still
+        apply.
+        """
 
     def apply(self, index: int, term: int, entry: bytes) -> bytes | Exception:
         """Apply an entry, and return the result of the command that it completes.
 
         Returns empty bytes if the entry completes no command. Returns the exception if the entry
-        cannot be read, or if the state machine raises against its contract. The entry counts as
-        applied in every case.
+        cannot be read, or if the state machine raises, which it is not supposed to do. The entry
+        counts as applied in every case.
         """
         try:
             completed = self._assembler.feed(index, term, entry)
@@ -58,7 +66,7 @@ class AppliedState:
 
     @property
     def level(self) -> int:
-        """The finalized level of metadata.version, as in `StateMachine.level`."""
+        """The `metadata.version` that the cluster has finalized."""
         return self._machine.level
 
     @property

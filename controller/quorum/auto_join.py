@@ -1,16 +1,21 @@
-"""`controller.quorum.auto.join.enable`: an empty controller becomes a voter without an operator.
+"""`controller.quorum.auto.join.enable`: a controller joins the Raft quorum by itself.
 
-The folder is always prepared as one that joins (bootstrap.py), so it votes only for a set of voters
-that names its new directory id. Until a committed set does, the controller asks the others:
+A controller is *empty* if its metadata folder has never been part of a quorum. With this setting,
+an empty folder gets a new directory id and is never formatted as one of the initial voters
+(bootstrap.py). The controller therefore votes only once a set of voters contains that id. Until
+such a set is committed, it polls the other controllers, with one of these results:
 
-    a leader responds          it replaces the lost disk, or adds the node (voter_changes.py)
-    its disk is not mounted    it replaces no voter (mounts.py)
+    a leader responds          the leader replaces the lost disk, or adds the node
+    its disk is not mounted    this controller replaces no voter (mounts.py)
     every controller is empty  the one with the lowest id appends the first set of voters
     anything else              wait, and report why
 
-A majority of empty controllers is not enough, because a silent one may have the cluster's metadata.
-A removed voter does not ask: it never receives its removal, so its own log still names it. The
-exception is one that crashed right after it joined, before its journal recorded that commit.
+A new cluster is created only if all controllers respond and are empty. A majority is not enough,
+because a controller that does not respond may have the metadata of an existing cluster.
+voter_changes.py implements the leader's side. A voter that was removed does not ask to join again.
+It never receives the entry that removes it, so its own log still lists it as a voter. The exception
+is a voter that crashed right after it joined, before its journal recorded that its addition was
+committed.
 """
 
 from __future__ import annotations
@@ -41,7 +46,7 @@ logger = logging.getLogger(__name__)
 
 RETRY_SECONDS: Final = 0.5
 REPORT_AFTER_SECONDS: Final = 5.0
-"""A shorter wait is normal, and is not reported."""
+"""An obstacle to joining is reported only after this time, because a short wait is normal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,9 +170,8 @@ class AutoJoin:
         obstacle = None
         while not self._has_joined():
             previous_obstacle, obstacle = obstacle, self._try_join()
-            if (
-                obstacle == previous_obstacle and time.monotonic() >= report_at
-            ):  # not just an election
+            # An obstacle must last for two attempts, or it may be just an election in progress.
+            if obstacle == previous_obstacle and time.monotonic() >= report_at:
                 self._obstacle = obstacle
             if self._stopping.wait(RETRY_SECONDS):
                 return
@@ -252,8 +256,9 @@ class AutoJoin:
         )
 
     def _admit(self, hello: raft_pb2.Hello, raft: Address) -> str:
-        """Begin the next step of admitting the caller. Returns what the caller waits for, or an
-        empty string.
+        """Begin the next step of making the caller a voter.
+
+        Returns a text that explains what the caller must wait for, or an empty string.
         """
         node_id, directory_id = hello.sender_id, hello.directory_id
         internal = Address(hello.internal.host, hello.internal.port)
@@ -270,8 +275,9 @@ class AutoJoin:
         current_voter = self._engine.voter_set().get(node_id)
         if current_voter is not None and current_voter.directory_id == directory_id:
             return ""
-        # A voter must not be removed for a process that cannot take its place, such as one with a
-        # copy of its settings on another machine.
+        # Check that the caller is reachable at its Raft address before the old voter is removed.
+        # The caller could be a process on another machine with a copy of that voter's settings,
+        # which could never take the voter's place.
         if not self._call_back_lock.acquire(blocking=False):
             return "another controller is joining"
         try:

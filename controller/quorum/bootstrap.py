@@ -1,24 +1,29 @@
-"""Decides whether a voter may start without a journal (SAFETY.md, rule 3).
+"""Formats a controller's metadata folder, and decides whether the controller may start from it.
+
+A *voter* is a controller in the Raft quorum. Its *journal* is the file with its Raft log, term and
+vote. This module enforces rule 3 of SAFETY.md.
 
 A missing journal is not an empty journal: a voter that lost its disk has forgotten its votes and
-the entries that it acknowledged. Therefore a voter starts only from a folder with a *mark*, which
-formatting writes. While the mark says FORMATTED, the journal may be missing, and the voter creates
-it. The first start changes the mark to STARTED. From then on the voter refuses to start if its
-journal is missing.
+the entries that it acknowledged. Therefore a voter starts only from a folder with a *mark*, a small
+identity file that formatting writes. While the mark says FORMATTED, the journal may be missing, and
+the voter creates it. The first start changes the mark to STARTED. From then on the voter refuses to
+start if its journal is missing.
 
 The mark, `voter.mark`, is text, one `key=value` a line, the last line the CRC-32C of those before:
 
     version=1, cluster.id, node.id, voters (ids, ascending), directory.id (22 characters), state
 
-Versions 2 to 7 have the same content. A voter writes them when its cluster has finalized level 26
-to 31 (controller/metadata/rules.py), so that earlier releases cannot start this voter. If a crash
-or a full disk prevents that, the voter writes the version after its next start.
+Versions 2 to 7 have the same content. A voter writes them when its cluster has finalized a
+`metadata.version` (a *level*) of 26 to 31 (controller/metadata/rules.py). Earlier releases reject
+the unknown version, and so cannot start this voter. If a crash or a full disk prevents that, the
+voter writes the version after its next start.
 
-`voters` lists the founders of the cluster, this node among them. An empty list means that this node
-joins a running quorum, as a new voter or with a new disk. It votes only once the set of voters
-names it with this directory id (voter_changes.py). Only the operator knows whether a folder is for
-a founder or for a node that joins: founders with empty disks would agree with each other on an
-empty log. auto_join.py therefore uses no founders.
+`voters` lists the *founders*, which are the initial voters of the cluster, including this node. An
+empty list means that this node joins a running quorum, as a new voter or with a new disk. It votes
+only once the set of voters names it with this directory id (voter_changes.py). Only the operator
+knows which of the two a new folder is for. If nodes that lost their disks were formatted as
+founders, they could form a majority and agree on an empty log. auto_join.py, which works without an
+operator, therefore never formats a founder.
 """
 
 from __future__ import annotations
@@ -240,8 +245,11 @@ def mark_version(level: int) -> str:
 
 
 def check_founders(directory: str, mark: VoterMark, voters: Iterable[int]) -> None:
-    """Raise ConfigError if the settings do not name exactly the founders. This applies only while
-    the log contains no set of voters. Afterwards that set decides, whatever the settings say."""
+    """Raise ConfigError if `voters`, from the settings, differ from the founders in the mark.
+
+    This applies only while the log contains no set of voters. Once it does, that set is used,
+    whatever the settings say.
+    """
     members = tuple(sorted(set(voters)))
     if mark.is_founder and mark.voters != members:
         raise ConfigError(

@@ -1,4 +1,7 @@
-"""The content of a log entry: its kinds, and how large commands are split and reassembled. Pure.
+"""Encodes the entries of the controllers' Raft log. It does no I/O.
+
+An entry contains a new set of voters, or a *command*, which is a change of the cluster's metadata.
+pysyncobj is the Raft library.
 
 An entry's bytes, after the one byte that pysyncobj puts first (0 regular, 1 no-op):
 
@@ -8,9 +11,11 @@ An entry's bytes, after the one byte that pysyncobj puts first (0 regular, 1 no-
 
 All integers are little-endian. A command above `PART_BYTES_MAX` is split into consecutive entries
 of one term. The leader appends all of them without any other entry between them. If the leader
-fails, a new leader may find only the first parts. Its no-op, which has a higher term, then cancels
-the command on every voter alike. (The reason for the split: pysyncobj ends the transfer of an entry
-early if its pickle crosses a multiple of 64 KiB.)
+fails, a new leader may find only the first parts. The new leader's entries have a higher term and
+cannot continue the command, so every voter discards the incomplete parts.
+
+Commands are split because of a bug in pysyncobj, which ends the transfer of an entry early if its
+pickle crosses a multiple of 64 KiB.
 """
 
 from __future__ import annotations

@@ -1,10 +1,12 @@
-"""Finds out when a majority of the voters last followed this leader. Pure.
+"""Computes the latest time at which this controller was certainly still the Raft leader.
 
-A leader stamps each AppendEntries with its own clock, and a follower echoes the latest stamp of its
-term. The follower had voted in no later term when that message was sent. No successor was therefore
-elected before the latest stamp that a majority has echoed (Raft thesis 6.4.1).
+The leader puts its own clock's time, a *stamp*, into each AppendEntries. In its responses, a
+follower echoes the latest stamp that it received in its current term. The echo proves that the
+follower had not voted in a later term at the time of the stamp. A new leader needs a majority of
+votes, so none was elected before the latest stamp that a majority has echoed (Raft thesis 6.4.1).
 
-The arrival of a response would prove nothing: it may have waited in a socket during a pause.
+The time at which a response arrives cannot be used instead. If the leader's process was paused, the
+response may have waited in a socket while a new leader was elected.
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""The outgoing connection to one other voter: a thread that dials, and a queue of messages."""
+"""The outgoing connection from this controller to one other voter of the Raft quorum.
+
+A *call* is one long-lived gRPC stream, which carries Raft messages in one direction. Each `Peer`
+has a thread that opens a call, and opens a new one whenever the call ends. A call begins with a
+handshake: this voter sends a `Hello`, and the other voter responds with a `Welcome` or refuses the
+call. Messages are dropped while no call is open. listening.py is the receiving side.
+"""
 
 from __future__ import annotations
 
@@ -37,17 +43,23 @@ from ottla.core.health.steps import Action, manual_step
 
 _log = logging.getLogger(__name__)
 
-QUEUED_BYTES_MAX = 32 << 20  # per voter; beyond it the voter is too slow: a new call begins
+# Per voter. If a slow voter lets the queue exceed this size, the call is replaced by a new one.
+QUEUED_BYTES_MAX = 32 << 20
 BATCH_BYTES_MAX = 1 << 20
 _POLL_SECONDS = 0.5
 _REDIAL_PAUSES_MS = (0, 10, 30)
-"""The pause before each attempt to connect. A process that dies may accept connections for a moment
-after its calls have ended."""
-DUPLICATE_REPORT_SECONDS = 10.0
-"""A duplicate node id is reported once the refusals last this long. After a restart, the call of
-the previous process may stay open for up to 9.5 s.
+"""The pause before each connection attempt that tests whether a voter's process is gone.
+
+There are several attempts, because a dying process may accept connections for a moment after its
+calls have ended.
 """
-# the pause after a refusal, in usual pauses; a call from the voter ends it early
+DUPLICATE_REPORT_SECONDS = 10.0
+"""A duplicate node id is reported only after this voter has been refused as a duplicate for this
+long. Shorter refusals are normal after a restart, because the other voter may consider the previous
+process's call open for up to 9.5 s.
+"""
+# After a refused call, the pause before the next attempt is this many times as long as usual. An
+# incoming call from that voter ends the pause early.
 REFUSAL_BACKOFF_FACTOR = 5
 
 
@@ -124,16 +136,16 @@ class _CallAttempt:
         # set once either side has ended the call, and the reason is reported
         self.ended = threading.Event()
         self.connected = False
-        self.is_over = False  # none of its events is reported any more
+        self.is_over = False  # once set, the attempt reports no more events
 
 
 class Peer:
-    """The outgoing connection to one other voter. It tries the addresses in turn; there is at least
-    one.
+    """The outgoing connection to one other voter. It rotates through `addresses`, which must not be
+    empty.
 
-    All peers of a transport share `call_numbers`. A voter accepts only calls with higher numbers
-    than it has seen. This also holds after a voter was removed and added again, when it has a new
-    `Peer`.
+    A voter accepts a call only if its number is higher than that of the previous call. All peers of
+    a transport share the counter `call_numbers`, so the numbers keep rising if a voter is removed,
+    added again, and gets a new `Peer`.
     """
 
     def __init__(
@@ -158,7 +170,9 @@ class Peer:
         self._outgoing: OutgoingQueue | None = None
         self._last_message: Message | None = None
         self._last_encoded = raft_pb2.Message()
-        """The encoding of `_last_message`. It is cached because an idle voter repeats itself."""
+        """The encoding of `_last_message`. It is cached because an idle voter sends the same
+        message again and again.
+        """
         self._call: Any = None
         self._event_lock = threading.Lock()
         self._closing = threading.Event()
@@ -193,7 +207,8 @@ class Peer:
         if message != self._last_message:
             self._last_message, self._last_encoded = message, encode_message(message)
         if not outgoing.put(self._last_encoded):
-            self._hang_up()  # a message is lost: only a new call may carry later ones
+            # The message is lost, and one call must not have gaps. Later messages need a new call.
+            self._hang_up()
 
     def dial_now(self) -> None:
         """Dial without waiting for the next attempt, because the peer has just called and is
@@ -202,7 +217,10 @@ class Peer:
         self._dial_requested.set()
 
     def redial(self) -> None:
-        """Replace the call, which a proxy may have kept open for a process that has ended."""
+        """Replace the call, because the voter has restarted.
+
+        A proxy may have kept the call to its previous process open.
+        """
         self._hang_up()
         self._dial_requested.set()
 
@@ -272,21 +290,26 @@ class Peer:
         # The thread above waits for the call, and this one only watches it. gRPC can end a call
         # without waking the thread that waits for its metadata or messages. If this thread waited
         # there, that voter would never be dialed again.
-        was_called = is_measured = is_outdated = False
-        was_far = distance.has_distant_peer()
+        was_dial_requested = is_measured = needs_longer_timeout = False
+        had_distant_peer = distance.has_distant_peer()
         while not attempt.ended.wait(_POLL_SECONDS):
             if call.done() and not attempt.ended.wait(_POLL_SECONDS):
                 _log.warning("gRPC did not report the end of a call to voter %d", self._peer_id)
                 break
-            if was_called and not attempt.connected:
-                break  # the voter is up, but this attempt hangs: its host name may have moved
-            was_called = self._dial_requested.is_set()
-            if is_outdated:
-                break  # one poll late, so that the other voter has extended its election timeout
+            if was_dial_requested and not attempt.connected:
+                # The voter has called us, so it is up, but this attempt hangs. Its host name may
+                # resolve to a new address.
+                break
+            was_dial_requested = self._dial_requested.is_set()
+            if needs_longer_timeout:
+                # Reconnect one poll after the measurement, so that the other voter has had time to
+                # extend its election timeout.
+                break
             if attempt.connected and not is_measured:
                 is_measured = self._try_measure_round_trip(address)
-                # the call's pings need a longer time-out
-                is_outdated = distance.has_distant_peer() and not was_far
+                # If the voter turns out to be distant, the call's ping time-out is too short. The
+                # call must then be opened again.
+                needs_longer_timeout = distance.has_distant_peer() and not had_distant_peer
         timer.cancel()
         with self._event_lock:
             attempt.is_over = True
@@ -350,7 +373,7 @@ class Peer:
                 self._events.connected(self._peer_id, welcome.directory_id)
             call.add_done_callback(lambda _: receipts.close())
             receipts.read(call)
-            for _ in call:  # ends with the reason
+            for _ in call:  # raises RpcError with the reason why the call ended
                 pass
         except grpc.RpcError as error:
             if not attempt.is_over:
@@ -371,13 +394,14 @@ class Peer:
         """
         encoded = dict(call.initial_metadata()).get(WELCOME_METADATA_KEY)
         if encoded is None:
-            for _ in call:  # ends with the reason of the refusal
+            for _ in call:  # raises RpcError with the reason for the refusal
                 pass
             return None
         welcome = raft_pb2.Welcome.FromString(encoded)
         fault = self._events.fault_of(self._peer_id, welcome.directory_id)
         if fault is not None:
-            # The text differs from a refusal, which would imply that this voter has the wrong disk.
+            # Do not reuse the text of `fault_of`. That text is for refusals, and would suggest that
+            # the local voter has the wrong disk.
             fault = f"node {self._peer_id} responds, but not with the disk of a voter"
         if welcome.node_id != self._peer_id:
             fault = (

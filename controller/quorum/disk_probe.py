@@ -1,7 +1,8 @@
-"""Writes to the disk of a voter at regular intervals.
+"""Writes to a controller's metadata disk at regular intervals, to detect a disk that hangs.
 
-An idle voter writes nothing to its journal, so it would not notice a disk that hangs. The probe has
-its own thread: on the quorum's thread, each slow write would delay heartbeats and cause elections.
+An idle controller writes nothing to its Raft log, so it would not notice the hang. Another thread
+can detect it by watching `write_number`, which then keeps the same number. The probe has its own
+thread: on the thread that runs Raft, each slow write would delay heartbeats and cause elections.
 """
 
 from __future__ import annotations
@@ -36,7 +37,8 @@ class DiskProbe:
         numbers = itertools.count()
         while not self._stopped.wait(PROBE_SECONDS):
             self.write_number = next(numbers)
-            # A disk that reports an error does not hang. The journal reacts to its own errors.
+            # Errors are ignored, because the probe only looks for hangs. The Raft journal handles
+            # the errors of its own writes.
             with (
                 contextlib.suppress(OSError),
                 contextlib.closing(self._vfs.open(self._path, OpenMode.WRITE)) as file,

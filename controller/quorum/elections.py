@@ -7,8 +7,9 @@ leader. Voters that hear from a leader grant no pre-vote.
 
 The class counts voters, not votes, so a vote that is delivered twice counts once.
 
-On a busy machine heartbeats are late although their sender lives. All waits therefore grow with the
-usual delay of heartbeats and of their responses (controller/timeouts.py).
+On a busy machine, heartbeats arrive late although the leader is alive. To avoid needless elections,
+all timeouts grow with the measured delay of heartbeats and of their responses
+(controller/timeouts.py).
 """
 
 from __future__ import annotations
@@ -18,8 +19,8 @@ import random
 from controller.quorum.voter_set import VoterSet
 from controller.timeouts import DELAY_MARGIN_FACTOR, UsualDelay
 
-BACKOFF_FACTOR_MAX = 4  # highest factor by which elections without a result extend the wait
-DELAY_FACTOR_MAX = 10  # highest factor by which late heartbeats extend it
+BACKOFF_FACTOR_MAX = 4  # the most that failed elections multiply the timeout by
+DELAY_FACTOR_MAX = 10  # the most that late heartbeats multiply the timeout by
 
 
 class Elections:
@@ -60,7 +61,8 @@ class Elections:
             self._delay.note(1000 * seconds, 1000 * now)
 
     def note_distance(self, silence_ms_min: int) -> bool:
-        """Record how long a silence the network alone can cause (controller/distance.py).
+        """Record the longest gap between messages that network latency alone can explain
+        (controller/distance.py).
 
         Returns whether that time has grown.
         """
@@ -68,8 +70,10 @@ class Elections:
         return silence_ms_min > before
 
     def timeout_factor(self, now: float) -> float:
-        """Return the factor by which waits grow, from 1 to DELAY_FACTOR_MAX. It does not delay the
-        replacement of a leader whose process has ended.
+        """Return the factor by which timeouts are extended, from 1 to DELAY_FACTOR_MAX.
+
+        The factor is 1 if the leader's process is known to have ended, so that the failover is not
+        delayed.
         """
         if self._is_leader_gone:
             return 1.0
@@ -82,9 +86,11 @@ class Elections:
         return now - self._leader_contact_at
 
     def random_timeout(self, now: float) -> float:
-        """Return how long to wait before the next election. Votes may take longer to arrive than an
-        election lasts. From the second election without a result on, the wait therefore doubles
-        each time, up to `BACKOFF_FACTOR_MAX` times the usual wait.
+        """Return how long to wait before the next election.
+
+        If votes take longer to arrive than the timeout, every election fails. From the second
+        failed election on, the wait therefore doubles each time, up to `BACKOFF_FACTOR_MAX` times
+        the usual wait.
         """
         factor = max(
             min(2 ** max(0, self._elections_without_leader - 1), BACKOFF_FACTOR_MAX),

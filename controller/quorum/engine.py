@@ -1,18 +1,20 @@
-"""The Raft engine of one voter. One thread drives it, without sockets.
+"""Runs Raft for one controller (a *voter*). One thread drives it, and it uses no sockets.
 
-`RaftEngine` handles AppendEntries, snapshots and pre-votes, counts votes, and applies entries.
-pysyncobj keeps the Raft state, grants votes, and runs a leader's sending and committing. The engine
-reaches the library only through `RaftCore` (syncobj_adapter.py). README.md lists each fault of the
-library and its guard.
+`RaftEngine` handles AppendEntries, snapshots and pre-votes, counts votes, and applies entries. The
+Raft library pysyncobj keeps the Raft state, grants votes, and runs a leader's sending and
+committing. The engine reaches the library only through `RaftCore` (syncobj_adapter.py). README.md
+lists the library's bugs and the workaround for each. The *journal* is the file with the log, the
+term and the vote. A *learner* is a node that receives the log before it becomes a voter.
 
 The caller passes in what arrived (`receive`, `peer_connected`, `peer_disconnected`, `submit`), then
-calls `turn()` once. It may omit the turn after a message that changes nothing, which is every
-message of an idle quorum. `_flush` fixes the order of effects in a turn:
+calls `turn()` once. A *turn* does all work that is due: it checks timers, appends, applies, syncs
+the journal and sends messages. It may omit the turn after a message that changes nothing, which is
+every message of an idle quorum. `_flush` fixes the order of effects in a turn:
 
 - Votes and acknowledgements must survive a crash. They are sent after the journal is synced.
 - New entries are sent before the sync, so that the leader's disk and the followers' disks work at
-  the same time. The leader counts itself only in a later turn, or after the sync that precedes each
-  rise of the commit index.
+  the same time. The leader's own copy must be durable before it counts toward a commit. That holds
+  because each turn ends with a sync, and the journal also syncs before the commit index rises.
 
 If any method raises an OSError of the journal or an InvariantError, this voter must stop. The
 exception is `ForeignLeader`, after which the log is unchanged and the voter can continue.
@@ -63,8 +65,11 @@ IDLE_SECONDS_MAX = 0.5
 
 
 class ForeignLeader(InvariantError):
-    """A leader has another history than this voter. Unless Ottla has a bug, one of the two runs on
-    a copy of a metadata folder, or belongs to another quorum."""
+    """A leader's term or log contradicts this voter's in a way that Raft rules out.
+
+    Unless Ottla has a bug, one of the two nodes runs on a copy of a metadata folder, or belongs to
+    another quorum.
+    """
 
 
 class RaftEngine:
@@ -219,8 +224,11 @@ class RaftEngine:
         self._submitted.append((entries, done))
 
     def create_quorum(self, voters: VoterSet) -> None:
-        """Begin an empty log with the first set of voters. Only this node can then be elected, and
-        only by the disks that the set names. The entry has term 0, which no leader has."""
+        """Begin an empty log with the first set of voters.
+
+        Only this node then has an entry, so only it can be elected, and only by nodes with the
+        directory ids in the set. The entry has term 0, which no leader has.
+        """
         if self.is_empty():
             _log.info("all controllers are empty, so this one creates a new cluster")
             self._add_entry(library.REGULAR + encode_voters(voters), self.last_log_index() + 1, 0)
@@ -254,7 +262,8 @@ class RaftEngine:
     def is_empty(self) -> bool:
         """Return whether this disk has never been part of a quorum. Any thread may call this.
 
-        An entry is added only with a term, or by `create_quorum`.
+        The log need not be inspected. A voter receives entries only after its term has risen above
+        0, and the entry of `create_quorum` sets `members.index`.
         """
         return not (self.raft.current_term or self.members.index or self.members.may_lead())
 
@@ -302,8 +311,8 @@ class RaftEngine:
         return self._seconds_to_next_turn()
 
     def _tick(self) -> None:
-        # This runs in every tick, because the burst that saturates a link also drops the next
-        # messages.
+        # Check the network's latency in every tick, not only when a message arrives. A burst of
+        # traffic that saturates the network link also drops the messages that follow.
         if self._elections.note_distance(distance.silence_ms_min()):
             self._update_check_quorum_timeout(library.now())
         self._maybe_request_pre_votes()
@@ -339,7 +348,8 @@ class RaftEngine:
             if self.raft.other_voters:
                 due = min(due, self.raft.heartbeat_deadline)
         else:
-            # A heartbeat draws a new election timeout, which may end before the present one.
+            # A heartbeat draws a new random election timeout without causing a turn. The new
+            # deadline may be earlier than the current one, so wake up after the minimum timeout.
             soonest = now + self._timings.election_min_ms / 1000
             due = min(due, soonest, self.raft.election_deadline)
         if self._snapshots.is_compacting:
@@ -402,9 +412,11 @@ class RaftEngine:
         self._advance_commit_index(min(request.leader_commit, match_index))
 
     def _on_install_snapshot(self, leader: Node, request: InstallSnapshot) -> None:
-        """Process a piece of a snapshot. The leader's commit index says nothing about this voter's
-        own tail, which may conflict. The commit index here therefore stays until the snapshot is
-        installed."""
+        """Process a piece of a snapshot.
+
+        The leader's commit index is not adopted until the snapshot is installed. This voter's last
+        entries may conflict with the leader's log, and must not be marked as committed.
+        """
         snapshot_index = self._snapshots.install(
             request.piece, self._journal, self._state, self.raft.last_applied
         )
@@ -425,8 +437,9 @@ class RaftEngine:
     def _acknowledge(self, leader: Node, match_index: int, *, is_heartbeat: bool) -> None:
         """Confirm to the leader that the logs match up to `match_index`.
 
-        The leader waits twice as long for a response as a follower waits for a heartbeat. Only
-        every second punctual heartbeat therefore gets the same response again.
+        To save work in an idle quorum, an unchanged response is sent only for every second
+        heartbeat, as long as heartbeats arrive on time. That suffices, because the leader waits
+        twice as long for a response as a follower waits for a heartbeat.
         """
         now, response = library.now(), (leader, self.raft.current_term, match_index)
         is_repetition = is_heartbeat and response == self._last_acknowledged

@@ -1,10 +1,11 @@
 """Stores the SCRAM users with which a new cluster begins, so that somebody can log in to it.
 
 Formatting stores their credentials in the metadata folder of a controller. The first active
-controller creates the cluster with those of its own folder; the others have no effect:
+controller creates the cluster with the users in its own folder. The files of the other controllers
+have no effect. The steps are:
 
     format_voter        writes `first.users`, then `voter.mark`
-    ActivateController          creates the cluster and its users in one command
+    ActivateController  creates the cluster and its users in one command
     the cluster exists  each controller removes its `first.users`
 
 If a crash comes before `voter.mark`, the folder is not formatted, and the next attempt replaces

@@ -1,7 +1,10 @@
-"""Sends long batches between voters in fragments, so that a slow link does not look silent.
+"""Splits large batches of Raft messages into fragments, to keep the leader on a slow network.
 
-gRPC delivers only whole messages. Entries or a snapshot that need longer than an election timeout
-on the wire would therefore depose their leader, and each successor too. Two measures prevent that:
+A *batch* is a group of Raft messages, and a *call* is the gRPC stream between two controllers.
+
+gRPC delivers only whole messages. If entries or a snapshot take longer to transfer than the
+election timeout, the follower receives nothing in that time and starts an election. The next leader
+would fail in the same way. Two measures prevent that:
 
 - Each fragment carries a heartbeat, which is an empty InstallSnapshot. It restarts the receiver's
   election timeout, gets a response, and changes no log.
@@ -25,9 +28,8 @@ from ottla.core.errors import DecodeError
 FRAGMENT_BYTES = 4 * 1024  # 33 ms at 1 Mbit/s
 WINDOW_MIN, WINDOW_MAX = 2, 128  # fragments in flight
 RECEIPT_MS_MAX = 350  # A later receipt shrinks the window. This is a third of a ping's time-out.
-HEARTBEAT_INTERVAL_MS_MIN = (
-    30  # the shortest time between two heartbeats that the receiver passes on
-)
+HEARTBEAT_INTERVAL_MS_MIN = 30
+"""The receiver drops a fragment's heartbeat if it delivered one less than this long ago."""
 
 
 class FragmentReceipts:
@@ -77,7 +79,7 @@ class FragmentSender:
         self._on_fragment = on_fragment
         self._window: float = WINDOW_MIN
         self._sent_ms: deque[int] = deque()
-        """When each fragment was sent that still counts toward the window."""
+        """The send time of each fragment whose receipt has not been consumed yet."""
 
     def split(self, messages: Sequence[raft_pb2.Message]) -> Iterator[raft_pb2.Batch]:
         """Yield the messages as fragments. Blocks while the window is full, and ends early if the
@@ -133,7 +135,11 @@ class FragmentReceiver:
         self._next_heartbeat_ms = clock.now_ms()
 
     def receive(self, batch: raft_pb2.Batch) -> Sequence[raft_pb2.Message]:
-        """Return the messages for the voter, if any. Raises DecodeError."""
+        """Process one fragment, and return the messages to deliver. Raises DecodeError.
+
+        The last fragment yields the reassembled messages. Any other fragment yields its heartbeat,
+        or nothing.
+        """
         self._encoded += batch.fragment
         if len(self._encoded) > MESSAGE_BYTES_MAX:
             raise DecodeError(f"the fragments of a batch exceed {MESSAGE_BYTES_MAX} bytes")

@@ -1,4 +1,8 @@
-"""The events that other threads send to the thread of a voter, which processes them in order."""
+"""The events that other threads send to a controller's Raft thread, which processes them in order.
+
+A *voter* is a controller in the Raft quorum. A *call* is the gRPC stream on which one voter sends
+its messages to another. The *journal* is the file with the Raft log.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +43,7 @@ class PeerDisconnected:
 
 @dataclass(frozen=True, slots=True)
 class PeerGone:
-    """No process listens at this voter's address any more."""
+    """No process listens at the other voter's address, so its process has ended."""
 
     peer_id: int
 
@@ -87,8 +91,10 @@ class AdmitVoter:
     node_id: int
     node: VoterNode
     voters_index: int
-    """The index of the set of voters at the time of the request. If the set has changed since, the
-    request could undo a removal.
+    """The log index of the set of voters at the time of the request.
+
+    If the set has changed since, the request is stale: it could add a node again that has just been
+    removed.
     """
 
 

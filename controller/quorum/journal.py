@@ -1,4 +1,7 @@
-"""The durable Raft journal, with the interface that pysyncobj expects (layout: journal_format.py).
+"""The *journal*: the file in which a controller stores its Raft log, term and vote.
+
+`Journal` has the interface that the Raft library pysyncobj expects. journal_format.py describes the
+layout. The file is a sequence of records, and a *body* is a record's content without its header.
 
 Crash contract. The journal assumes that, until `fsync` returns, writes may reach the disk in any
 order and torn at any byte. It also assumes that `rename` is atomic, and durable after `fsync_dir`.
@@ -11,10 +14,10 @@ The following then holds after any crash:
 - Compaction writes `journal.new`, syncs it, renames it over `journal` and syncs the folder. A
   crash leaves either the old file or the new one, and both are whole.
 
-A write that a full disk refuses is repeated with space from the ballast of the folder. If that
-is not enough, a running voter waits for space (space_wait.py).
-If writing, syncing or replacing the file in use fails with any other OSError, the journal refuses
-every further append and sync. It never retries a failed sync.
+If a write fails because the disk is full, it is repeated after space is freed from the folder's
+*ballast*, which is filler kept for this purpose. If that is not enough, a running voter waits for
+space (space_wait.py). If writing, syncing or replacing the file in use fails with any other
+OSError, the journal refuses every further append and sync. It never retries a failed sync.
 """
 
 from __future__ import annotations
@@ -168,7 +171,8 @@ class Journal:
         if (scan.header.node_id, scan.header.directory_id) != (node_id, directory_id):
             raise damaged_file_error(path, "it belongs to another voter or directory")
         if size < preallocated_bytes:
-            # No crash shortens the file. The voter may have lost votes and acknowledged entries.
+            # The file is preallocated, and no crash shortens it. If it is shorter, the voter may
+            # have lost votes and acknowledged entries.
             raise damaged_file_error(path, f"it was cut short to {size} bytes")
         journal._file = vfs.open(path, OpenMode.WRITE)
         journal._size = size
@@ -375,8 +379,11 @@ class Journal:
         self._pending.clear()
 
     def _grow(self, file: VfsFile, end: int) -> None:
-        """Write zeros beyond `end`, so that later syncs do not grow the file. This is rare, because
-        compaction usually happens long before. On a full disk, only the records grow the file."""
+        """Extend the file with zeros beyond `end`, so that later syncs need not change its size.
+
+        This is rare, because compaction usually happens long before. If the disk is full, the zeros
+        are skipped, and the file grows only as records are written.
+        """
         try:
             while end > self._size:
                 _write_at(file, bytes(self._preallocated_bytes), self._size)
@@ -419,9 +426,11 @@ class Journal:
         return self._compaction
 
     def finish_compaction(self, compaction: Compaction) -> None:
-        """Replace the journal with the new file, which is already written. After an OSError the old
-        file is intact and stays in use, unless `is_broken` is set: then its own sync or the rename
-        failed."""
+        """Replace the journal with the new file, which is already written.
+
+        After an OSError, the old file is intact and stays in use, unless `is_broken` is set. In
+        that case the sync of the old file or the rename has failed.
+        """
         check(compaction is self._compaction, "an abandoned compaction is finished")
         self._compaction = None
         self.sync()

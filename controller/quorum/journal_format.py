@@ -1,4 +1,7 @@
-"""Versions of a voter's files, and the bytes of the Raft journal. Pure; integers little-endian.
+"""The byte layout of the *journal*, the file with a controller's Raft log, term and vote.
+
+The module also rejects files that a newer release wrote: the journal, the snapshot, and the
+identity file `voter.mark` (the *mark*). Integers are little-endian.
 
 A file is preallocated with zeros and overwritten, so that a sync does not grow it (SAFETY.md, rule
 20). The header is at position 0, alone in its sector:

@@ -1,10 +1,16 @@
-"""Detects that the process behind an open call has ended.
+"""Detects that a controller has died although its gRPC stream to this controller is still open.
 
-An HTTP/2 proxy responds to pings itself (RFC 9113, section 6.7), and keeps the call of a machine
-that has lost power. Only the caller's own batches prove that it lives. Followers have no messages
-for each other, so an idle call carries *keepalives*, which are empty batches.
+Such a stream, a *call*, carries batches of Raft messages. While a voter's call is open, a second
+process with the same node id and metadata folder is refused as a duplicate. A dead call must
+therefore be recognized, or the restarted voter could not connect.
 
-Below `KEEPALIVES_LEVEL_MIN`, no voter sends them, and an open call counts as a live process.
+gRPC's pings are not enough. An HTTP/2 proxy responds to pings itself (RFC 9113, section 6.7), and
+keeps the call of a machine open that has lost power. Only batches from the caller prove that it is
+alive. Followers have no messages for each other, so an idle call carries *keepalives*, which are
+empty batches.
+
+If `metadata.version` is below `KEEPALIVES_LEVEL_MIN`, no voter sends keepalives, and an open call
+counts as a live process.
 """
 
 from __future__ import annotations
@@ -18,16 +24,17 @@ KEEPALIVES_LEVEL_MIN: Final = 30
 KEEPALIVE_SECONDS: Final = 1.0
 """A call that has sent nothing for this long sends a keepalive."""
 SILENCE_MS_MAX: Final = 5_000
-"""A silent caller counts as dead after this time. A long-distance link extends the time, but it
-always stays below `dialing.DUPLICATE_REPORT_SECONDS`.
+"""A silent caller counts as dead after this time. The time is longer if the network has a high
+latency, but it always stays below `dialing.DUPLICATE_REPORT_SECONDS`.
 """
 
 
 class SilenceTimer:
-    """Tracks whether a call has stayed silent since another process claimed its voter.
+    """Measures how long a call has been silent since another process tried to connect as its voter.
 
-    The time begins with that claim, and not with the last batch. The listening process may have
-    been paused, or the level may have been finalized just now.
+    That attempt is a *claim*. The time starts at the claim, not at the last batch, because earlier
+    silence proves nothing. The listening process may have been paused, or the `metadata.version`
+    that enables keepalives may have been finalized only just now.
     """
 
     __slots__ = ("_since_ms",)

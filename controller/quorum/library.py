@@ -1,4 +1,6 @@
-"""The only module that imports pysyncobj. It pins the release and disables the unsafe parts.
+"""Imports the Raft library pysyncobj, checks its exact version, and disables its unsafe parts.
+
+No other module imports the library.
 
 This folder relies on the inner workings of one release, so the import fails with any other release.
 (0.3.15 and earlier persist neither term nor vote.) Three parts are disabled here: the journal that

@@ -1,4 +1,12 @@
-"""The Raft listener: accepts messages only from the other voters, and reports this one's status."""
+"""The Raft listener: the gRPC server on which a controller receives from the other controllers.
+
+A *call* is a long-lived gRPC stream on which another voter sends Raft messages (dialing.py). It
+begins with a handshake, the `Hello`. The listener accepts only known nodes, and keeps one call per
+node id. It also refuses a second process that runs on a copy of a voter's metadata folder.
+
+The separate `Status` request reports this controller's state, also to controllers that are not
+voters yet.
+"""
 
 from __future__ import annotations
 
@@ -52,6 +60,9 @@ class _IncomingCall:
     peer_id: int
     directory_id: Uuid
     number: tuple[int, int]
+    """The caller's incarnation, which counts its starts, and the number of the call in that
+    process.
+    """
     process: int
     context: grpc.ServicerContext
     silence: SilenceTimer = field(default_factory=SilenceTimer)
@@ -182,7 +193,8 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
                     arrived = fragments.receive(batch)
                 if not arrived:  # a keepalive, or more fragments follow
                     continue
-                if encoded is None or arrived != encoded:  # an idle voter repeats itself
+                # An idle voter repeats the same messages, so their decoded form is reused.
+                if encoded is None or arrived != encoded:
                     encoded = arrived
                     messages = [decode_message(message) for message in encoded]
                 if not self._is_current(call):
@@ -253,8 +265,8 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             if call.number > current.number:
                 return None
             return grpc.StatusCode.ABORTED, "a newer call of this voter is in use"
-        # A process with a copy of the folder must not silence the voter that runs (SAFETY.md,
-        # rule 23).
+        # The caller is another process with the same directory id. If it runs on a copy of the
+        # folder, it must not displace the running voter's call (SAFETY.md, rule 23).
         if self._may_be_alive(current):
             return (
                 grpc.StatusCode.ALREADY_EXISTS,

@@ -1,17 +1,21 @@
-"""The nodes that this voter knows: the voters in its log, other nodes whose messages it accepts,
-and the addresses of all of them.
+"""Tracks the members of the Raft quorum: who votes, whose messages are accepted, and where they
+are.
+
+A node is identified by its node id and the directory id of its metadata folder (its *disk*). The
+*founders* are the voters with which the cluster was formatted. They apply until the log contains a
+set of voters.
 
 The current set of voters is the latest one in the log (voter_set.py). This voter also accepts
-messages from the nodes below. Otherwise a voter that was away would never learn of a set that was
-made without it:
+messages from the nodes below. Otherwise a voter that was offline while the set changed could reject
+the new leader, and would never learn of the change:
 
 - the *learner*: a node to which the leader sends the log before it may become a voter;
 - a voter whose removal is not committed yet: it may be the next leader, and undo the removal;
 - the voters of a later, committed set, which another voter sent with a response or a refusal;
 - the voters that the settings name, until this voter hears from a leader in the current set.
 
-`Members` does not use the library. The engine keeps the library's own list of nodes equal to the
-current set.
+`Members` does not use the Raft library. The engine keeps the library's own list of nodes equal to
+the current set.
 """
 
 from __future__ import annotations
@@ -144,8 +148,10 @@ class Members:
         return self._reported_voters
 
     def is_addressee(self, directory_id: Uuid) -> bool:
-        """Return whether a vote request addresses this disk. It names either this directory id or
-        none. A request without a directory id is valid only for a founder.
+        """Return whether a vote request with this directory id is meant for this node's disk.
+
+        The id must be this node's own. A request with the nil id is valid only if this node is a
+        founder.
         """
         return directory_id == self.directory_id or (directory_id == NIL_UUID and self._is_founder)
 
@@ -226,8 +232,10 @@ class Members:
             self._on_change()
 
     def note_reported_voters(self, index: int, encoded: bytes) -> None:
-        """Note a committed set that another voter sent. It decides only whose messages are
-        accepted, never what is a majority."""
+        """Record a committed set of voters that another voter has sent.
+
+        The set only affects whose messages are accepted. It is never used to count a majority.
+        """
         if index <= max(self.index, self._reported_voters[0] if self._reported_voters else 0):
             return
         try:

@@ -1,4 +1,8 @@
-"""The messages between voters, their encoding as protobuf (proto/raft.proto), and the handshake.
+"""The Raft messages between controllers (*voters*), their protobuf encoding, and the handshake.
+
+The messages travel on long-lived gRPC streams, called *calls* (proto/raft.proto). A *directory id*
+identifies a voter's metadata folder, so that a node with a new disk is not mistaken for the old
+voter.
 
 The names are those of the Raft paper, and of the Raft thesis for PreVote (9.6) and TimeoutNow
 (3.10). In each message except PreVote, `term` is the sender's current term.
@@ -22,7 +26,8 @@ PROTOCOL_VERSION = 1
 HELLO_METADATA_KEY = "ottla-hello-bin"  # metadata of the call: raft_pb2.Hello
 VOTERS_METADATA_KEY = "ottla-voters-bin"  # trailing metadata of a refusal: raft_pb2.CommittedVoters
 WELCOME_METADATA_KEY = "ottla-welcome-bin"  # initial metadata of the response: raft_pb2.Welcome
-# every release begins this refusal with these words
+# Every release begins its refusal of another cluster's caller with these words. The caller matches
+# them.
 OTHER_CLUSTER_TEXT = "the caller belongs to another cluster"
 
 
@@ -111,7 +116,8 @@ class AppendEntriesResponse:
     sent_ms: int = 0
     """The `sent_ms` of the leader's latest message in this term, or 0 if that is unknown."""
     searching_broker_ids: frozenset[int] = frozenset()
-    """The brokers that ask the follower for the active controller (search_reports.py)."""
+    """The brokers that are asking this follower where the active controller is (search_reports.py).
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -299,7 +305,8 @@ class VoterIdentity:
     directory_id: Uuid
     incarnation: int
     process: int = 0
-    """A random number that distinguishes processes with copies of one folder."""
+    """A random number that distinguishes two processes which run on copies of one metadata folder.
+    """
     internal: Address | None = None
     """Where brokers reach this voter."""
     folder: str = ""
@@ -327,8 +334,9 @@ class VoterIdentity:
 
 
 class TransportEvents(Protocol):
-    """Receives what the transport reports. Any thread may call these methods. No call holds the
-    listener's lock."""
+    """Receives what the transport reports. Any thread may call these methods. The listener never
+    calls them while it holds its lock.
+    """
 
     def fault_of(self, peer_id: int, directory_id: Uuid) -> str | None:
         """Return why the quorum rejects this node with this log directory, or None if it may
@@ -338,7 +346,7 @@ class TransportEvents(Protocol):
 
     @property
     def level(self) -> int:
-        """The finalized level of metadata.version. Every voter must support it."""
+        """The `metadata.version` that the cluster has finalized. Every voter must support it."""
         ...
 
     def committed_voters(self) -> tuple[int, bytes]:

@@ -1,8 +1,9 @@
 """The interface between the controller and the engine that replicates its log.
 
-The controller proposes bytes and receives the index, term and result of their application. Every
-voter applies all committed commands to a `StateMachine`, in log order. Nothing outside this folder
-knows which engine replicates the log.
+The controller proposes a *command*, which is an encoded change of the cluster's metadata. Once the
+command is committed and applied, the controller receives its index, term and result. Every *voter*
+(a controller in the Raft quorum) applies all committed commands to a `StateMachine`, in log order.
+Nothing outside this folder knows which engine replicates the log.
 """
 
 from __future__ import annotations
@@ -24,14 +25,20 @@ class StateMachine(Protocol):
 
     @property
     def level(self) -> int:
-        """The finalized level of metadata.version (controller/metadata/rules.py). The quorum
-        rejects the messages of a voter that does not support it."""
+        """The `metadata.version` that the cluster has finalized (controller/metadata/rules.py).
+
+        The quorum rejects the messages of a voter that does not support it.
+        """
         ...
 
     @property
     def purge_index(self) -> int:
-        """Entries and snapshots up to this index (inclusive) may contain a secret that the state
-        lacks, so the voter removes them from its files. 0 if there is none."""
+        """The index up to which (inclusive) the log may contain a deleted secret, or 0 if there is
+        none.
+
+        The secret is gone from the state, but older entries and snapshots still contain it. The
+        voter therefore removes them from its files.
+        """
         ...
 
     def apply(self, index: int, term: int, command: bytes) -> bytes:
@@ -108,11 +115,13 @@ class Progress:
     """Counters of a voter's activity. A counter that stays the same shows that it is stuck."""
 
     turn: int
-    """The number of the quorum thread's current turn. It rises at least twice a second."""
+    """The number of iterations of the Raft thread's loop. It rises at least twice a second."""
     disk_write: int | None = None
     """The number of the test write that is under way (disk_probe.py)."""
     has_successor: bool = False
-    """Whether this voter leads, and the leader of a later term has sent a message in this turn."""
+    """Whether this voter still acts as the leader, although a leader of a later term has sent it a
+    message during the current iteration of the Raft thread's loop.
+    """
 
 
 class NotLeader(OttlaError):
@@ -158,9 +167,11 @@ class MetadataLog(Protocol):
         ...
 
     def majority_silence_ms(self, term: int) -> int | None:
-        """Return how long ago a majority certainly followed this voter in `term`.
+        """Return the time since a majority of the voters last confirmed this voter as leader of
+        `term`.
 
-        A successor may have been elected since then. Returns None if no such time is known.
+        A new leader may have been elected since that moment, but not before it. Returns None if no
+        such moment is known.
         """
         ...
 
@@ -176,7 +187,10 @@ class MetadataLog(Protocol):
 
 @runtime_checkable
 class WatchedVoter(Protocol):
-    """A metadata log that runs on other threads, which may get stuck. No method waits for them."""
+    """A metadata log that the event loop monitors, because its threads may get stuck.
+
+    No method waits for those threads.
+    """
 
     @property
     def is_voter(self) -> bool: ...
@@ -233,11 +247,12 @@ class ResigningVoter(Protocol):
 
 
 class QuorumAdmin(Protocol):
-    """Shows the voters, and changes them on the leader. Methods are called on the broker's asyncio
-    loop.
+    """Describes the quorum, and adds or removes voters on the leader. Methods are called on the
+    broker's asyncio loop.
 
     The changes raise NotLeader if nothing happened, and ProposalLost if the outcome is unknown;
-    `describe` then shows it. They also raise ProtocolError, whose message names the remedy.
+    `describe` then reveals whether the change happened. They also raise ProtocolError, whose
+    message names the remedy.
     """
 
     def other_voter_clocks(self) -> dict[int, int | None]:
@@ -247,7 +262,7 @@ class QuorumAdmin(Protocol):
         ...
 
     def voter_software(self) -> dict[int, Software | None]:
-        """Return the release of each voter, or None for a voter that has not called this voter."""
+        """Return the release of each voter, or None if it has not connected to this voter."""
         ...
 
     def controllers(self) -> list[Address]:

@@ -1,11 +1,14 @@
 """Remembers where the disks of the other voters are mounted (SAFETY.md, rule 21).
 
-A controller that starts before its disk is mounted finds an empty folder, like one whose disk was
-replaced. The other voters can tell the two apart: only without the mount is the same path on a file
-system that is mounted further up. Each voter reports its folder in the handshake.
+A controller that starts before its disk is mounted finds an empty metadata folder. So does a
+controller whose disk was replaced, but only that one may replace the old voter in the Raft quorum.
 
-The file `voter.mounts` keeps these reports across a restart of all controllers, which is when
-mounts are forgotten. It is a JSON object by node id. If it is lost or damaged, the next handshakes
+To tell the two apart, each voter reports its folder and the folder's mount point in the handshake.
+If the folder `/data/metadata` was on the mount point `/data` before and is on `/` now, the disk is
+not mounted. A replaced disk would be mounted at `/data` again.
+
+The file `voter.mounts` keeps these reports across a restart of all controllers, when a missing
+mount is most likely. It is a JSON object by node id. If it is lost or damaged, the next handshakes
 fill it again.
 """
 
@@ -60,10 +63,11 @@ class VoterMounts:
             )
 
     def missing(self, hello: raft_pb2.Hello, voter_directory_id: Uuid | None) -> str:
-        """Return the mount point at which the caller lacks its voter's disk, or an empty string.
+        """Return the mount point at which the caller's disk is not mounted, or an empty string.
 
-        `voter_directory_id` is the directory of the voter with the caller's node id. Another
-        machine or another path is a replacement, whatever is mounted there.
+        `voter_directory_id` is the directory id of the voter with the caller's node id. A caller on
+        another machine or with another path counts as a deliberate replacement, whatever is mounted
+        there.
         """
         remembered = self._folders.get(hello.sender_id)
         if (

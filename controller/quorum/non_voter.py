@@ -1,4 +1,7 @@
-"""Finds out why the quorum does not count a running controller, and how to repair that.
+"""Diagnoses why a running controller is not a voter of the Raft quorum, and how to repair that.
+
+The result is a `Problem`: the cause, and the steps that an operator should take (the *remedy*). A
+voter is identified by its node id and the directory id of its metadata folder (its *disk*).
 
     the other controllers report               the remedy
     that its disk is not mounted               mount the disk
@@ -7,8 +10,9 @@
     a voter with its id and another disk       remove that voter, then add this one
     no voter with its id                       add this one
 
-With auto-join, an empty controller needs no command, and auto_join.py reports what it waits for. A
-disk that was replaced or removed never joins by itself: an operator decides which disk counts.
+With controller.quorum.auto.join.enable, a controller with an empty folder needs no operator, and
+auto_join.py reports what it waits for. A former voter whose disk was replaced or removed in the
+quorum never rejoins by itself, because an operator must decide which disk is the right one.
 """
 
 from __future__ import annotations
@@ -29,9 +33,10 @@ class NonVoter:
 
     directory_id: Uuid
     voter: VoterNode | None = None
-    """The voter that has its node id in the latest set that another controller has sent."""
+    """The voter with this controller's node id, in the latest set that another controller has sent.
+    """
     was_voter: bool = False
-    """Whether its own log names it as a voter."""
+    """Whether this controller's own log still lists it as a voter."""
     is_of_other_quorum: bool = False
     """Whether the folder was formatted for a new cluster, or a recovery has replaced its quorum."""
 

@@ -1,4 +1,4 @@
-"""The possible outcomes of a submitted command."""
+"""The possible outcomes of a command that was submitted to the controllers' Raft log."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from ottla.core.errors import ErrorCode
 
 @dataclass(frozen=True, slots=True)
 class Applied:
-    """The command is committed and applied; `result` is an exception if the machine raised."""
+    """The command is committed and applied.
+
+    `result` is an exception if the state machine raised.
+    """
 
     index: int
     term: int

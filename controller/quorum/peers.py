@@ -1,4 +1,9 @@
-"""What one voter knows about the other voters: addresses, releases, clocks and last messages."""
+"""Answers questions about the other controllers (*voters*) of the Raft quorum.
+
+It reports their addresses, software releases and clocks, and whether they are running and have
+caught up. It also tracks the leaders that this voter ignores because their log contradicts its
+committed entries, which happens if a controller runs on a copied metadata folder.
+"""
 
 from __future__ import annotations
 
@@ -59,7 +64,7 @@ class Peers:
         self._last_message_at[peer_id] = library.now()
 
     def ignore(self, peer_id: int) -> None:
-        """Ignore a leader with another history for IGNORE_SECONDS."""
+        """Ignore a leader whose log or term contradicts this voter's, for IGNORE_SECONDS."""
         self._ignored_until[peer_id] = library.now() + IGNORE_SECONDS
 
     def problems(self) -> Iterator[Problem]:
@@ -90,7 +95,7 @@ class Peers:
         ]
 
     def with_current_addresses(self, voters: VoterSet) -> VoterSet:
-        """Replace the addresses with which the voters were added by their current ones."""
+        """Return `voters` with their current addresses, which may differ from the stored ones."""
         for voter_id, node in voters.voters.items():
             if voter_id == self._node_id or self._transport is None:
                 raft, internal = self._voters.get(voter_id), self._internal
@@ -115,7 +120,7 @@ class Peers:
         return {voter_id: transport.wall_time_of(voter_id) for voter_id in others}
 
     def voter_software(self) -> dict[int, Software | None]:
-        """Return the release of each voter, or None for a voter that has not called this voter."""
+        """Return the release of each voter, or None if it has not connected to this voter."""
         engine, transport = self._engine, self._transport
         if engine is None or transport is None:
             return {self._node_id: None}
@@ -146,7 +151,9 @@ class Peers:
             return {}
         voters = engine.voter_set().ids
         if published.leader_id is None:
-            silent = self.silent_voters()  # candidates call each other only at elections
+            # Without a leader, voters send messages only at elections, so the long time limit
+            # applies.
+            silent = self.silent_voters()
             return {voter_id: voter_id in silent for voter_id in voters}
         if not published.is_self:
             return {}
@@ -207,6 +214,6 @@ class Peers:
         return [status.disk_problems for status in statuses if not isinstance(status, str)]
 
     def supports_level(self, peer_id: int, level: int) -> bool:
-        """Return whether a connected voter supports the level."""
+        """Return whether a voter's release supports this `metadata.version`, or is unknown."""
         software = None if self._transport is None else self._transport.software_of(peer_id)
         return software is None or software.level_max >= level

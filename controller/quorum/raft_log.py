@@ -1,8 +1,12 @@
-"""`RaftMetadataLog`: the metadata log on top of pysyncobj, for use on the broker's loop.
+"""`RaftMetadataLog`: the asyncio interface to the controllers' replicated metadata log.
 
-The voter runs on its own thread (voter_thread.py), so that a stalled loop does not look like a dead
-voter. That thread reports results and changes of leadership with `loop.call_soon_threadsafe`. If
-the journal fails or an invariant breaks, the voter stops for good and `run()` raises the reason.
+The log uses the Raft library pysyncobj. A *voter* is a controller's part in Raft, its *journal* is
+the file with its log, and a *command* is a change of the metadata.
+
+The voter runs on its own thread (voter_thread.py), so that it keeps sending heartbeats while the
+event loop stalls. That thread reports results and changes of leadership with
+`loop.call_soon_threadsafe`. If the journal fails or an invariant breaks, the voter stops for good
+and `run()` raises the reason.
 """
 
 from __future__ import annotations
@@ -156,7 +160,7 @@ class RaftMetadataLog:
         return self._voter.problems()
 
     def as_non_voter(self) -> NonVoter | None:
-        """Return the state of this controller if the quorum does not count it, and else None."""
+        """Return the state of this controller if it is not a voter of the quorum, or else None."""
         return self._voter.as_non_voter()
 
     async def query_other_controllers(self) -> Statuses:
@@ -168,7 +172,8 @@ class RaftMetadataLog:
         self._voter.mounts.save()
 
     def exchange_disk_problems(self, own_problems: str, broker_ids: Set[int]) -> list[str]:
-        """Set this voter's report about its disk. On the leader, return those of the others.
+        """Store the report about this voter's disk. On the leader, return the other voters'
+        reports.
 
         Voters that are among `broker_ids` are not asked. Blocks for a few seconds at most.
         """

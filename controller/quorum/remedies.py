@@ -1,5 +1,10 @@
-"""Builds the steps by which an operator restores a quorum, or a controller whose files are damaged
-or lost. Pure."""
+"""Builds the instructions by which an operator repairs a controller or the Raft quorum.
+
+A *remedy* is a list of `Step`s that is reported together with a problem. The right steps depend on
+the statuses of the other controllers. With a majority, a damaged controller can rejoin with an
+empty folder. Without one, the quorum needs a *recovery*, in which `ottla recover` builds a new
+quorum from a surviving copy of the metadata. This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +20,8 @@ from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.core.identifiers import NIL_UUID, Uuid, uuid_text
 
 Statuses: TypeAlias = Mapping[int, raft_pb2.VoterStatus | str]
-"""Maps each node id to its status, or to the reason why there is none. A reason is a clause whose
-subject is that controller.
+"""Maps each node id to its status, or to the reason why there is none. A reason continues the words
+"controller 2", as in "does not respond at ...".
 """
 
 AUTO_JOIN_SETTING = "controller.quorum.auto.join.enable"
@@ -112,7 +117,11 @@ def recovery_steps(survivor_id: int | None, condition: str = "") -> list[Step]:
 
 
 def remove_voter_step(node_id: int, directory_id: Uuid | None) -> Step:
-    """Return the step that removes the voter with this disk, and never a later disk."""
+    """Return the step that removes a voter.
+
+    The command includes the directory id if it is known. If the command is run late, it then cannot
+    remove a replacement disk with the same node id.
+    """
     words = ["quorum", "remove-voter", str(node_id)]
     if directory_id is not None and directory_id != NIL_UUID:
         words += ["--directory-id", uuid_text(directory_id)]
@@ -147,8 +156,9 @@ def rejoin_steps(own: LocalController, others: Statuses) -> list[Step]:
 def replacement_steps(own: LocalController, others: Statuses, *, is_running: bool) -> list[Step]:
     """Return the steps for a controller whose files are damaged or lost.
 
-    `others` has an entry for each other controller. A leader proves no majority by itself: it may
-    depend on this controller's vote, also for a moment after this controller has stopped.
+    `others` has an entry for each other controller. That a leader exists does not prove that the
+    others form a majority. The leader may depend on this controller, and keeps leading for a moment
+    after this controller has stopped.
     """
     rejoin = [stop_node_step(own.node_id)] * is_running + rejoin_steps(own, others)
     leader = find_leader_status(others)
@@ -158,7 +168,7 @@ def replacement_steps(own: LocalController, others: Statuses, *, is_running: boo
 
 
 def steps_requiring_majority(others: Statuses, steps: Sequence[Step]) -> list[Step]:
-    """Return `steps`, which need a majority without this controller, and what must precede them.
+    """Return `steps`, preceded by what it takes to get a majority without this controller.
 
     If the other controllers can never be a majority, return the steps of a recovery instead.
     """

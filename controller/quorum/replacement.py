@@ -1,12 +1,17 @@
-"""Reads the folder of a stopped voter, and replaces its content, for `ottla recover`.
+"""Reads and rewrites the metadata folder of a stopped controller, for `ottla recover`.
+
+That command builds a new Raft quorum after a majority of the controllers is lost. A folder has a
+snapshot, a *journal* with the Raft log, and a *mark* with the node id and directory id.
 
 The new content is a snapshot whose last two entries are no-ops of one term, and a journal with
-these entries. No election writes such a pair, so it identifies a folder that has not run since.
+these entries. A leader writes only one no-op per term. Such a pair therefore identifies a recovered
+folder that has not been used since.
 
-The files are first copied to `before-recovery.N` in the same folder, which may be a mount point.
-They are then replaced in this order: snapshot, journal, mark. After a crash between two steps, the
-set of voters does not name the directory id of the mark. The voter then does not lead, and
-`read_voter` still reads the folder, so that the recovery can be repeated.
+The files are first copied to `before-recovery.N` inside the folder, and not beside it, because the
+folder may be a mount point. They are then replaced in this order: snapshot, journal, mark. After a
+crash between two steps, the set of voters in the new snapshot does not contain the old mark's
+directory id. The voter then does not lead, and `read_voter` still reads the folder, so that the
+recovery can be repeated.
 """
 
 from __future__ import annotations
@@ -46,9 +51,10 @@ class StoredVoter:
 def read_voter(vfs: Vfs, folder: str) -> StoredVoter | None:
     """Apply the whole log of a stopped voter in memory. Returns None if the folder has no metadata.
 
-    Entries that the voter does not know to be committed count too, since the lost voters may have
-    committed them. If the folder was recovered and has not run since, the result has the metadata
-    from before: its position can be compared with that of a broker's copy.
+    Entries that the voter does not know to be committed are applied too, since the lost voters may
+    have committed them. If the folder was recovered and has not been used since, the result has the
+    metadata from the backup before that recovery. Only the offset of that metadata can be compared
+    with the offset of a broker's copy.
 
     No file is changed. Raises ConfigError if a file is damaged or a newer release wrote it.
     """
@@ -78,12 +84,14 @@ def _read_folder(vfs: Vfs, folder: str) -> tuple[StoredVoter | None, bool]:
         term, entries = Journal.read(vfs, folder)
     index, is_unused = 1, False
     if (loaded := load_snapshot(vfs, folder)) is not None:
-        last = loaded[0]
-        applied.restore(last)
-        index, term = last.index, max(term, last.term)
-        is_unused = last.entries == _no_op_entries(last.index, last.term)
-        if entries and entries[0][1] <= index and last.last not in entries:
-            entries = []  # the snapshot of a leader was about to replace them
+        latest_snapshot = loaded[0]
+        applied.restore(latest_snapshot)
+        index, term = latest_snapshot.index, max(term, latest_snapshot.term)
+        is_unused = latest_snapshot.entries == _no_op_entries(
+            latest_snapshot.index, latest_snapshot.term
+        )
+        if entries and entries[0][1] <= index and latest_snapshot.last not in entries:
+            entries = []  # a snapshot from the leader was about to replace these entries
     if entries and entries[0][1] > index:
         raise ConfigError(f"{folder} lacks the entries before {entries[0][1]}")
     for command, entry_index, entry_term in entries:

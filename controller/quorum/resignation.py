@@ -1,7 +1,10 @@
-"""Decides when a leader hands leadership over: on request, or while its node is stuck.
+"""Decides when the controllers' Raft leader transfers its leadership to another voter.
 
-The voter's thread decides this, because a disk that hangs can block the event loop of a broker too
-(SAFETY.md, rule 25).
+It does so on request, and while its node is *stuck*, which means that its disk or its event loop
+makes no progress.
+
+The Raft thread makes this decision, not the event loop. On a node that is also a broker, a disk
+that hangs can block the event loop too (SAFETY.md, rule 25).
 """
 
 from __future__ import annotations
@@ -42,8 +45,10 @@ class Resignation:
         return None if self.probe is None else self.probe.write_number
 
     def is_due(self) -> bool:
-        """Return whether this voter should not lead. Call this in every turn, since it observes
-        stalls.
+        """Return whether this voter should give up its leadership.
+
+        Call this in every iteration of the Raft thread's loop, because it also samples the progress
+        of the disk and of the event loop.
         """
         return self._is_node_stuck() or self.is_requested
 
@@ -65,5 +70,5 @@ class Resignation:
         if now >= self._next_attempt_at:
             self._next_attempt_at = now + RESIGN_RETRY_SECONDS
             engine.try_transfer_leadership(self.successor_id if self.is_requested else None)
-            return 0.0  # the next turn sends the request
+            return 0.0  # the engine's next `turn` sends the request
         return self._next_attempt_at - now

@@ -1,6 +1,9 @@
-"""Reports to the leader which brokers ask a follower for the active controller.
+"""Tells the controllers' Raft leader which brokers are searching for the active controller.
 
-Such brokers may be unable to reach the leader, which can then resign (active/succession.py).
+A broker that cannot reach the active controller, which is the Raft leader, asks the other
+controllers where it is. Each follower adds the ids of those brokers, its *report*, to its
+AppendEntries responses. The leader can then transfer its leadership to a follower that more brokers
+reach (active/succession.py).
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ synced. Its layout is little-endian:
         u64  term, u64 next index, u16 count, u16 received, u32 size, bytes: a command whose parts
              are not all applied (commands.CommandAssembler; all zero when there is none)
         u64  index of the entry with the current set of voters, u16 size, the set (voter_set.py);
-             all zero while the founders are the voters
+             all zero while the initial voters apply
         u64  size, bytes: the state machine's own snapshot
     -4  u32  CRC-32C of everything before
 
@@ -184,7 +184,10 @@ class OutgoingSnapshot:
 
 
 class IncomingSnapshot:
-    """Collects the pieces of a snapshot. After a gap it waits until a snapshot begins again."""
+    """Collects the pieces of a snapshot.
+
+    If a piece is missing, it discards all pieces until the next first piece arrives.
+    """
 
     def __init__(self) -> None:
         self._identity: tuple[int, int, int] | None = None

@@ -1,4 +1,9 @@
-"""Takes, stores, sends and installs the snapshots of one voter, and compacts its journal."""
+"""Takes, stores, sends and installs the Raft snapshots of one controller (*voter*).
+
+The *journal* is the file with the Raft log. A *compaction* writes a snapshot of the applied state,
+and a new journal without the entries that the snapshot covers. A *purge* is a compaction that is
+forced in order to remove a deleted secret from both files.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +33,10 @@ from storage.vfs import Vfs
 _log = logging.getLogger(__name__)
 
 _PURGED_COMMAND: Final = library.NO_OP + b"purged"
-"""Replaces the command of the entry before a snapshot's last one. As the first entry of a journal,
-that entry is never sent or applied."""
+"""In a purge, this replaces the command of the second-to-last entry of the snapshot, which may
+contain the secret. That is safe, because the entry becomes the journal's first, which is never sent
+or applied.
+"""
 
 
 def run_inline(task: Callable[[], None]) -> Future[None]:
@@ -47,11 +54,13 @@ def run_inline(task: Callable[[], None]) -> Future[None]:
 class SnapshotStore:
     """The snapshot of one voter: recovery at the start, compaction, sending and installing.
 
-    Replaces pysyncobj's Serializer. That class forks a threaded process and uses pickle. If its
-    file is unreadable, it starts with an empty state and still votes. Compaction copies the state
-    on the quorum's thread. The slow part, writing and syncing new files, runs in `worker`.
+    It replaces the Serializer of the Raft library pysyncobj, which is unsafe: it forks a threaded
+    process, uses pickle, and lets a voter with an unreadable snapshot vote with an empty state.
+    Compaction copies the state on the quorum's thread. The slow part, writing and syncing new
+    files, runs in `worker`.
 
-    `has_credit(voter)` returns whether more may be queued for that voter."""
+    `has_credit(voter)` returns whether more may be queued for that voter.
+    """
 
     def __init__(
         self,
@@ -236,8 +245,8 @@ class SnapshotStore:
         voter's log equals the leader's; before that, None.
 
         `was_restored` then tells whether the snapshot replaced the state. The state never goes
-        backwards: if the snapshot's last entry is already applied or in the log, the snapshot only
-        proves that it is committed.
+        backwards: if the snapshot's last entry is already applied or in the log, nothing is
+        replaced. The snapshot then only proves that this entry is committed.
         """
         self.was_restored = False
         if not piece:

@@ -1,7 +1,8 @@
-"""Lets a running voter wait for space on a full disk, so that its node keeps running.
+"""Makes a controller (*voter*) wait for space when its metadata disk is full, instead of failing.
 
-The voter's thread blocks inside the write, so it acknowledges nothing that is not stored. The other
-voters and the brokers treat it like a voter whose disk hangs (SAFETY.md, rule 25).
+The rest of the node keeps running. The Raft thread blocks inside the write, so it acknowledges
+nothing that is not stored. The other voters and the brokers treat it like a voter whose disk hangs
+(SAFETY.md, rule 25).
 """
 
 from __future__ import annotations
@@ -46,7 +47,8 @@ class DiskSpaceWaiter:
     def repeat(self, write: Callable[[], T]) -> T:
         """Call `write` until the disk has space for it. Raises StoppedOnFullDisk after `cancel`.
 
-        `write` must be safe to repeat, so it must not sync data that it does not write again.
+        `write` must be safe to repeat. If it syncs data, it must also write that data each time,
+        because a failed sync may have discarded it.
         """
         try:
             while True:

@@ -1,8 +1,9 @@
 # ruff: noqa: N802 - the names of the library's methods are its own
-"""Presents pysyncobj to the engine in Raft's words: named state and typed messages.
+"""Wraps the Raft library pysyncobj for engine.py, with the Raft paper's names and typed messages.
 
 This is the only module that knows the library's private names and its message dictionaries. It
-reads, writes, calls and converts. Every decision is in engine.py, or in the library's own code.
+contains no Raft logic: every decision is made in engine.py, or in the library's own code. A *voter*
+is a controller in the quorum, and its *journal* is the file with its log, term and vote.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Mutual TLS between voters."""
+"""Mutual TLS for the gRPC connections between the controllers (*voters*) of the Raft quorum."""
 
 from __future__ import annotations
 
@@ -51,7 +51,11 @@ class QuorumTls:
     Its argument is the result of `peer_certificate_chain`.
     """
     revocation_of: Callable[[bytes], str | None] = lambda chain: None
-    """The part of `fault_of` that also ends open calls. It is cheap enough for each batch."""
+    """Returns why a certificate chain is revoked, or None.
+
+    Unlike `fault_of`, it is checked for each batch of messages, so a revocation also ends open
+    connections.
+    """
 
     def server_credentials(self) -> grpc.ServerCredentials:
         """Return credentials that ask `pem` before each handshake.
@@ -59,7 +63,8 @@ class QuorumTls:
         When gRPC receives a configuration, it frees its TLS context, even if another thread is just
         starting a handshake with it. That crashes the process (ssl_security_connector.cc in 1.85).
         So gRPC receives a configuration only if the files have changed, and only after a pause.
-        During the pause, gRPC's lock stops new handshakes, and earlier ones take their reference.
+        During the pause, gRPC's lock stops new handshakes, and handshakes that have already begun
+        have time to take their reference to the old context.
         """
         in_use = self.pem()
 

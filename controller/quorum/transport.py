@@ -1,18 +1,20 @@
-"""Sends messages between voters over gRPC. For each pair of voters they arrive in order and at most
-once. Only known voters may send them.
+"""Carries Raft messages between the controllers (*voters*) over gRPC.
+
+For each pair of voters, messages arrive in order and at most once. Only known voters may send them.
+A *call* is one long-lived gRPC stream.
 
 Each voter dials every other voter and sends on the call that it opened, so two one-way streams
 connect a pair. For each peer, one thread dials, one waits for the end of the call, and one of
 gRPC's own fetches the messages to send. One thread of the server's pool handles each incoming call.
-None of them is the broker's loop. None may block the quorum's thread, which only puts messages into
-bounded queues.
+None of these threads runs the node's event loop. None may block the Raft thread, which only puts
+messages into bounded queues.
 
 The receiver accepts or refuses a call before it reads the first message (proto/raft.proto). It
 accepts the call only if cluster id, both node ids, the voter's directory and, with TLS, the name in
-the certificate are right. A newer call of the same process ends the older one, and an older one is
-stale. The sender therefore never reuses a call number while its process lives, even if voters are
-removed. Another process of the same voter is accepted only after the open call has ended, or has
-stayed silent (keepalives.py).
+the certificate are right. Each process numbers its calls. A call with a higher number replaces the
+open call of that process, and a call with a lower number is refused as stale. The sender therefore
+never reuses a call number while its process lives, even if voters are removed. Another process of
+the same voter is accepted only after the open call has ended, or has stayed silent (keepalives.py).
 """
 
 from __future__ import annotations
@@ -37,7 +39,8 @@ __all__ = ["QuorumTls", "Transport", "VoterIdentity"]
 _log = logging.getLogger(__name__)
 
 STOP_SECONDS_MAX = 3.0
-CREDIT_BYTES_MAX = 4 << 20  # above it, no more pieces of a snapshot are queued for a voter
+# While more bytes are queued for a voter, no further piece of a snapshot is queued for it.
+CREDIT_BYTES_MAX = 4 << 20
 
 
 class Transport:
@@ -107,6 +110,7 @@ class Transport:
             peer.send(message)
 
     def has_credit(self, peer_id: int) -> bool:
+        """Return whether the queue for this voter has room for another piece of a snapshot."""
         peer = self._peers.get(peer_id)
         return peer is not None and peer.queued_bytes < CREDIT_BYTES_MAX
 

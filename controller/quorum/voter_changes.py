@@ -1,4 +1,9 @@
-"""Adds and removes voters. The leader makes one change at a time, and each is an entry of the log.
+"""Adds controllers to the Raft quorum as voters, and removes them.
+
+The leader makes one change at a time, and each is an entry of the log. A new node first catches up
+as a *learner*, which receives the log but does not vote. It does so in *rounds*: each round's
+target is the log's end at the round's start. A voter is *silent* if it has not responded to the
+leader lately.
 
     add     send the log to the node as a learner → within one election timeout, the node has all
             entries that existed when the round began → append the set with the node → a majority
@@ -11,13 +16,15 @@ before its term, and after the previous set is committed (Raft thesis, 4.1, and 
 sets of two leaders therefore never differ by more than one voter. A majority of the new set
 must also respond. Otherwise neither the new set nor anything after it could be committed.
 
-A removal does not wait for a silent voter to return: the leader refuses it. The request is probably
-a mistake, and its sender may be gone by then. The error is INVALID_REQUEST, because clients retry
-after REQUEST_TIMED_OUT. A leader does not remove itself. It hands leadership over, and its
-successor can remove it.
+A removal does not wait for a silent voter to return: the leader refuses it. This applies if the
+remaining voters have no responding majority. Such a request is probably a mistake, and if it
+waited, it could take effect long after its sender has given up. The error is INVALID_REQUEST,
+because clients retry after REQUEST_TIMED_OUT. A leader does not remove itself. It hands leadership
+over, and its successor can remove it.
 
-Formatting names the founders by node id alone. When a founder connects, the leader adds its
-directory id to the set. The first directory id stays (SAFETY.md, rule 3).
+The *founders*, the cluster's initial voters, are at first known only by node id. When a founder
+connects, the leader adds its directory id to the set. That directory id is never overwritten, so a
+founder with a new disk is not taken for the same voter (SAFETY.md, rule 3).
 """
 
 from __future__ import annotations
@@ -41,7 +48,9 @@ REPLACE_SILENT_SECONDS = 3.0
 REMOVE_WAIT_SECONDS_MAX = 2.0
 """How long a removal waits for voters that are not known to be silent, as after an election."""
 ADMIT_SECONDS_MAX = 30.0
-"""The time limit for one step of `admit`. The node then asks again, and keeps what it has received.
+"""The time limit for one step of `admit`.
+
+After a time-out, the node keeps the entries that it has received, and asks again.
 """
 
 OutcomeCallback = Callable[[Outcome], None]
@@ -166,8 +175,12 @@ class VoterChanges:
             self._change = _PendingChange(node_id, None, deadline, done, 0, now)
 
     def admit(self, node_id: int, node: VoterNode, now: float) -> None:
-        """Begin the next change for a node that asks again until it is a voter: remove a silent
-        voter with its id, or add the node. A voter that responds is never replaced."""
+        """Begin the next step for a node that has asked to join (auto_join.py).
+
+        If a silent voter has the node's id but another disk, that voter is removed. If no voter has
+        the id, the node is added. The node repeats its request until it is a voter. A voter that
+        responds is never replaced.
+        """
 
         def done(outcome: Outcome) -> None:
             if isinstance(outcome, Declined):
@@ -252,8 +265,9 @@ class VoterChanges:
     def _responding_ids(self, change: _PendingChange) -> set[int]:
         """Return the nodes that count for the majority of the new set.
 
-        If a responding voter is removed, the others must respond after the request. A voter that
-        died just before would otherwise count, and the new set would stop the quorum.
+        If the voter to remove is responding, only responses after the request count. Otherwise a
+        voter that died just before the request would count as responding. The new set could then
+        lack a live majority, and the quorum could commit nothing.
         """
         leader = self._leader
         responding = leader.responding_ids()
@@ -309,7 +323,8 @@ class VoterChanges:
             done(Refused(self._leader.leader_id()))
             return True
         if self._change is not None or self._leader.has_uncommitted_voters():
-            # A client that repeats its request finds its own first attempt under way.
+            # The change under way may be this client's own first attempt, so report what it waits
+            # for.
             reason = self._change and self._change.waits_because
             message = (
                 f"a change of the voters waits: {reason}"

@@ -1,7 +1,9 @@
-"""Finds damage in the files of a running voter, and rewrites them from memory.
+"""Finds damage in the metadata folder of a running controller, and rewrites the files from memory.
 
-A voter reads its files only at a start, and refuses to start with a damaged one. While it runs, its
-memory has all that they contain.
+The files are the *journal* with the Raft log, the snapshot, and the *mark*, which identifies the
+controller. The controller (*voter*) loads them only when it starts, and refuses to start if one is
+damaged. A *scrub* verifies their checksums while the voter runs, when its memory still has
+everything that is needed to rewrite them.
 """
 
 from __future__ import annotations
@@ -57,7 +59,9 @@ class VoterFiles:
         return self._snapshots.is_rewrite_due
 
     def write_level_to_mark(self, level: int) -> None:
-        """Write `level` to `voter.mark`, so that releases without it cannot start the voter."""
+        """Record the finalized `metadata.version` in `voter.mark`, so that releases which do not
+        support it cannot start the voter.
+        """
         with self._mark_lock:
             self._mark = replace(self._mark, version=mark_version(level))
             try:
@@ -66,8 +70,10 @@ class VoterFiles:
                 write_mark(self._vfs, self._folder, self._mark)
 
     def scrub(self) -> list[str]:
-        """Return the names of the damaged files. The mark is repaired at once, the others once
-        `is_rewrite_due` is false.
+        """Verify the files, and return the names of the damaged ones.
+
+        A damaged mark is rewritten at once. For the other files, `is_rewrite_due` is set, and is
+        cleared when the Raft thread has rewritten them.
 
         A folder without a mark, or with another voter's, is not touched: it may be another disk.
         """
@@ -77,7 +83,8 @@ class VoterFiles:
             content = read_file_uncached(self._vfs, f"{self._folder}/{MARK_NAME}")
             if decode_mark(content).directory_id != self._mark.directory_id:
                 return []
-            # A flipped bit can keep the number: a leading 0 becomes a space, or a becomes A.
+            # A flipped bit in the checksum's text can leave its value unchanged: a leading "0"
+            # becomes a space, or "a" becomes "A". Check the spelling too.
             if not re.search(rb"=[0-9a-f]{8}\n\Z", content):
                 raise ValueError("the text of the checksum has changed")
         except FileNotFoundError:

@@ -1,18 +1,19 @@
-"""The set of voters, as an entry of the log contains it, and its history in one log. Pure.
+"""The set of controllers that vote in Raft, its encoding, and the sequence of such sets in a log.
 
-A voter is (node id, directory id) (SAFETY.md, rule 3): a node with another disk is another voter.
-The layout of the set in an entry of kind VOTERS and in snapshots, little-endian:
+A voter is identified by its node id and the directory id of its metadata folder. A node with a new
+disk is therefore a different voter (SAFETY.md, rule 3). The layout of the set in an entry of kind
+VOTERS and in snapshots, little-endian:
 
     u8 count, then for each voter, in ascending order of ids:
         i32 node id, 16s directory id (all zeros: a founder whose directory is unknown)
         u8 size, host, u16 port of the Raft listener (no host: as in the settings)
         u8 size, host, u16 port of the internal listener (no host: as in the settings)
 
-The founders, which formatting names, are the set at index 0. After that, each voter uses the latest
-set in its own log, whether it is committed or not (Raft thesis, 4.1). If that entry is truncated,
-the previous set applies again. Two consecutive sets differ by one voter at most, and a leader
-appends the second only when the first is committed. A majority of the one and a majority of the
-other therefore have a voter in common.
+The *founders* are the voters with which the cluster was formatted. They are the set at index 0.
+After that, each voter uses the latest set in its own log, whether it is committed or not (Raft
+thesis, 4.1). If that entry is truncated, the previous set applies again. Two consecutive sets
+differ by one voter at most, and a leader appends the second only when the first is committed. Any
+majority of the old set therefore shares a voter with any majority of the new set.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The thread that runs one voter. It waits for events, passes them to the engine and runs a turn.
+"""The thread that runs Raft for one controller (*voter*).
+
+In a loop, it waits for events, passes them to the engine (engine.py), and runs a *turn*, in which
+the engine does all work that is due. The *level* is the cluster's finalized `metadata.version`. The
+voter records it in its identity file, the *mark* (bootstrap.py).
 
 Events are handled before time-outs: a voter that was delayed reads the messages that arrived
 meanwhile before it concludes that the leader is gone. Other threads only put events into the inbox.
@@ -71,7 +75,8 @@ from storage.vfs import Vfs
 
 _log = logging.getLogger(__name__)
 
-INBOX_EVENTS_MAX = 2048  # Above this many waiting events, the calls of other voters wait.
+# Above this many waiting events, the threads that receive messages from other voters block.
+INBOX_EVENTS_MAX = 2048
 EVENTS_PER_TURN_MAX = 512
 LOCK_NAME = "voter.lock"
 
@@ -140,7 +145,7 @@ class VoterThread:
         return self._engine is not None and len(self._engine.voter_set()) == 1
 
     def as_non_voter(self) -> NonVoter | None:
-        """Return the state of this controller if the quorum does not count it, and else None."""
+        """Return the state of this controller if it is not a voter of the quorum, or else None."""
         if self._engine is None:
             return None
         members = self._engine.members
@@ -164,8 +169,8 @@ class VoterThread:
         return self._auto_join.query_other_controllers()
 
     def majority_silence_ms(self, term: int) -> int | None:
-        """Return how long ago a majority certainly followed this voter in `term`, or None if that
-        is unknown.
+        """Return the time since a majority last confirmed this voter as the leader of `term`, or
+        None if that is unknown.
         """
         if self._engine is None or self.published != Leadership(self._node_id, term, True):
             return None
@@ -515,8 +520,8 @@ class VoterThread:
     def _receive(self, engine: RaftEngine, event: MessagesReceived) -> bool:
         """Pass received messages to the engine, and return whether a turn must follow.
 
-        A leader with another history is ignored for a while. It does not end this voter (SAFETY.md,
-        rule 23).
+        A leader whose log or term contradicts this voter's may run on a copied folder. It is
+        ignored for a while, and this voter keeps running (SAFETY.md, rule 23).
         """
         peer_id, needs_turn = event.peer_id, False
         # The set of voters or the level may have changed since that voter connected.

@@ -52,10 +52,10 @@ def no_effect_warnings(settings: NodeSettings) -> list[str]:
     for name, cause in _ineffective_listener_settings(settings, listeners, by_name):
         causes[cause].append(name)
     warnings = [f"{', '.join(names)}: no effect, since {cause}" for cause, names in causes.items()]
-    partial = [name for name in _NEW_TOPIC_SETTINGS if name in settings.given]
-    if partial and not (identity.is_controller or identity.shares_settings):
+    size_settings = [name for name in _NEW_TOPIC_SETTINGS if name in settings.given]
+    if size_settings and not (identity.is_controller or identity.shares_settings):
         warnings.append(
-            f"{', '.join(partial)}: on a broker, this applies only to topics that the broker "
+            f"{', '.join(size_settings)}: on a broker, this applies only to topics that the broker "
             "creates by itself; for topics that clients create, set it on the controllers"
         )
     return warnings

@@ -48,9 +48,8 @@ def convert_listeners(draft: ConversionDraft, hostname: str | None) -> Listeners
         or values.get("security.inter.broker.protocol")
         or "PLAINTEXT"
     )
-    if (
-        inter_broker_name != "CONTROLLER"
-    ):  # Such a listener is for controllers, even if controller.listener.names omits it.
+    # A listener named CONTROLLER is for controllers, even if controller.listener.names omits it.
+    if inter_broker_name != "CONTROLLER":
         controller_names.append("CONTROLLER")
     protocols = _protocols_by_listener(draft, controller_names)
     bound = _parse(draft, "listeners", protocols)
