@@ -1,5 +1,5 @@
 """The command line `ottla`.
 
-Modules here import little at the top: what a command needs it imports when it runs, so that help
-and completion stay quick.
+The modules of this package have few imports at the top. A command imports what it needs when it
+runs, so that help and shell completion stay quick.
 """

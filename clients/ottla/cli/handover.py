@@ -1,4 +1,9 @@
-"""Hands a command over to the `ottla` of a server that is installed separately."""
+"""Reruns a command in the Python environment of a separately installed Ottla server.
+
+The client, which contains this command line, can be installed without the server. Some commands
+need the server's code or libraries. If the server is in another environment, this process replaces
+itself with that environment's `ottla`, which receives the same arguments.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +20,7 @@ SERVER_COMMANDS: Final = {
     "log": "Check, print and replay logs on disk.",
     "recover": "Recover from the loss of the controller quorum.",
 }
-"""The commands that the server's entry points add, with their help."""
+"""The commands that the server's package adds through entry points, each with its help text."""
 
 
 def use_server_code() -> None:
@@ -34,9 +39,9 @@ def use_server_code() -> None:
 
 
 def use_server_libraries() -> None:
-    """Hand the command over to a separately installed server, for its libraries.
+    """Rerun the command in a separately installed server's environment, to use its libraries.
 
-    Unlike `use_server_code`, this returns if there is no server.
+    Unlike `use_server_code`, this returns normally if no server is installed.
     """
     from ottla.core.system.separate_server import python_with_libraries
 
@@ -50,7 +55,11 @@ def _exec_ottla_with(python: str) -> NoReturn:
 
 
 def server_command(name: str) -> Any:
-    """Return the substitute for one of `SERVER_COMMANDS` where the server is not installed."""
+    """Return a placeholder for one of `SERVER_COMMANDS`, for an environment without the server.
+
+    The placeholder reruns the command with a separately installed server, or fails if there is
+    none.
+    """
     from ottla.core.system.installation import install_command
 
     app = typer.Typer(add_completion=False)

@@ -59,8 +59,11 @@ _COMMANDS = {
     "upgrade": ("ottla.cli.cluster.upgrade", "Cluster administration"),
     "certs": ("ottla.cli.security.certs", "Cluster administration"),
 }
-"""The module of each command, and its panel in the help. The module has a group `app`, or a
-function with the command's name and optionally its class `Command`."""
+"""The module of each command, and the panel of the help in which the command is listed.
+
+A module defines either a Typer group `app`, or a function with the command's name. With a function,
+it may also define a class `Command` that parses the arguments.
+"""
 
 
 def main() -> None:
@@ -107,7 +110,7 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def build_app(only: str = "") -> typer.Typer:
-    """Build the app with all commands. Those of other distributions are loaded only when needed.
+    """Build the Typer app. Commands from other installed packages are loaded only when needed.
 
     If `only` names a built-in command, the modules of the other commands are not loaded.
     """
@@ -192,6 +195,7 @@ def _show_traceback() -> None:
 
 def _error_text(error: OttlaError) -> str:
     if isinstance(error, ProtocolError) and error.message:
-        # A broker quotes names that clients chose. None may begin a line of its own.
+        # A broker's message may quote names that clients chose. Escape their control characters, so
+        # that a name cannot fake a further line of output.
         return f"{visible(error.message)} ({error.code.name})"
     return str(error) or type(error).__name__

@@ -1,4 +1,10 @@
-"""`ottla broker list | describe | demote | promote`. broker_moves.py has the other commands."""
+"""`ottla broker list | describe | demote | promote`, and the group of all `ottla broker` commands.
+
+moves/broker_moves.py, ok_to_stop.py and serve_reads.py implement the other commands of the group.
+
+A *demoted* broker still replicates, but leads a partition only if no other in-sync replica can. A
+*drained* broker receives no new replicas until `ottla broker fill`.
+"""
 
 from __future__ import annotations
 
@@ -267,7 +273,11 @@ def _set_demoted(
 
 
 def _next_leader(partition: PartitionDescription, demoted: set[int]) -> int | None:
-    """Return the leader that the controller elects if these brokers are demoted."""
+    """Predict the partition's leader, for a dry run, if the brokers in `demoted` are demoted.
+
+    The first in-sync replica that is not demoted takes over if the current leader is demoted, or if
+    that replica is the preferred leader. Otherwise the current leader remains.
+    """
     candidates = [
         replica
         for replica in partition.replicas

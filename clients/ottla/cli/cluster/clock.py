@@ -1,4 +1,9 @@
-"""`ottla clock confirm`: accept a jump of the controller's clock, which retention follows."""
+"""`ottla clock confirm`: accept a jump of the active controller's wall clock.
+
+Retention and expiry delete data by the cluster's time, which follows that clock. A clock that
+wrongly jumps forward would delete records too early, so the cluster does not follow a jump at once.
+An operator *confirms* the jump with this command, after seeing what would expire.
+"""
 
 from __future__ import annotations
 
@@ -63,7 +68,8 @@ def confirm(
             if executed and must_ask(yes):
                 safeguards.confirm(lines, "Delete by this time")
             elif not json_output:
-                with contextlib.suppress(ReaderGone):  # `| head` must not skip the confirmation
+                # A closed pipe, as after `| head`, must not keep the jump from being confirmed.
+                with contextlib.suppress(ReaderGone):
                     say("\n".join(lines))
             if executed:
                 time = _confirm_jump(admin, time)
@@ -95,7 +101,11 @@ def _expiry_lines(time: ClusterTime, expiry: Expiry) -> Iterator[str]:
 
 
 def _confirm_jump(admin: Admin, shown: ClusterTime) -> ClusterTime:
-    """Confirm only the jump that the user has seen, and wait until the cluster has accepted it."""
+    """Confirm the clock's jump, and wait until the cluster has accepted it.
+
+    `shown` is the time that was shown to the user. If the clock has jumped again since then, this
+    raises OttlaError and confirms nothing.
+    """
     time = admin.confirm_clock(validate_only=True)
     if not time.jump_ms:
         return time

@@ -1,4 +1,8 @@
-"""`ottla broker ok-to-stop`: check that a node can stop without an outage."""
+"""`ottla broker ok-to-stop`: check that a node can stop without an outage.
+
+An *obstacle* is a reason why the node must not stop. It is *permanent* if waiting cannot remove it,
+as for a topic with only one replica.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +69,8 @@ def ok_to_stop(
                 if not (ignore_permanent and obstacle.is_permanent)
             ]
             was_ok, is_ok = is_ok, not blocking
-            # Check twice, since a voter that has just stopped still looks current.
+            # Require two successful checks in a row. A quorum voter that has just stopped still
+            # looks healthy in the first check.
             if was_ok and is_ok:
                 break
             if blocking:
@@ -90,7 +95,10 @@ def ok_to_stop(
 
 
 def _check_node(admin: Admin, node_id: int) -> list[Obstacle]:
-    """Return why a node may not stop. A temporary error, as during an election, counts too."""
+    """Return the reasons why a node may not stop.
+
+    If the cluster does not respond, as during an election, that error is returned as a reason.
+    """
     from ottla.client.errors import DeadlineError, NoClusterError
     from ottla.client.inspection.stopping import find_obstacles
     from ottla.core.health.ok_to_stop import Obstacle

@@ -1,4 +1,7 @@
-"""`ottla quorum describe | add-voter | remove-voter`."""
+"""`ottla quorum describe | add-voter | remove-voter`.
+
+These commands show and change the controllers' Raft group. A *voter* is a voting member of it.
+"""
 
 from __future__ import annotations
 
@@ -190,7 +193,10 @@ def remove_voter(
 
 @contextmanager
 def _warn_if_unfinished(change: str) -> Iterator[None]:
-    """Warn if the command stops waiting for a change. A request cannot be withdrawn."""
+    """Print a warning if Ctrl-C or a time-out interrupts the wait for a change of the voters.
+
+    The request cannot be withdrawn, so the change may still take effect.
+    """
     from ottla.client.errors import DeadlineError
 
     try:
@@ -206,7 +212,10 @@ def _warn_if_unfinished(change: str) -> Iterator[None]:
 def _removal_warning(
     description: QuorumDescription, node_id: int, directory_id: bytes | None
 ) -> list[str]:
-    """Return the lines that warn of the removal of a healthy voter. Other voters get none."""
+    """Return the lines of a warning about removing a healthy voter.
+
+    The list is empty if the node is not a healthy voter, or does not have this directory id.
+    """
     from ottla.client.inspection.stopping import voter_states
     from ottla.core.identifiers import uuid_text
 
@@ -236,7 +245,7 @@ def _removal_warning(
 def _check_addition(description: QuorumDescription, node_id: int) -> str:
     """Check that a voter can be added, and return the present voters as text.
 
-    This is the dry run, which Kafka's request lacks.
+    Kafka's AddRaftVoter request has no dry run, so `--dry-run` uses this check instead.
     """
     if any(voter.node_id == node_id for voter in description.voters):
         raise OttlaError(f"node {node_id} is already a voter")
@@ -246,7 +255,7 @@ def _check_addition(description: QuorumDescription, node_id: int) -> str:
 def _check_removal(description: QuorumDescription, node_id: int, directory_id: bytes | None) -> str:
     """Check that a voter can be removed, and return the present voters as text.
 
-    This is the dry run, which Kafka's request lacks.
+    Kafka's RemoveRaftVoter request has no dry run, so `--dry-run` uses this check instead.
     """
     voter = next((voter for voter in description.voters if voter.node_id == node_id), None)
     if voter is None:
@@ -260,7 +269,10 @@ def _check_removal(description: QuorumDescription, node_id: int, directory_id: b
 
 
 def _check_majority(description: QuorumDescription, node_id: int) -> None:
-    """Raise the leader's error if no majority of the other voters responds."""
+    """Raise ProtocolError unless a majority of the voters that remain after the removal responds.
+
+    The quorum's leader would refuse the removal with the same error.
+    """
     from ottla.client.inspection.stopping import voter_states
     from ottla.core.health.ok_to_stop import VOTER_SILENT_MS_MAX
     from ottla.core.health.voter_removal import removal_refusal

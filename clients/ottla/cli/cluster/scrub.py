@@ -1,4 +1,10 @@
-"""`ottla scrub`: check the disks of a running cluster, and give up what cannot be repaired."""
+"""`ottla scrub`: find and repair damage on the disks of a running cluster.
+
+A *scrub* reads the logs of a broker from disk and checks them. The broker repairs a damaged range
+of offsets from an intact copy, in another replica or in the archive (the cluster's backup storage).
+If no intact copy exists, an operator can *give up* the range: its records are then lost, and
+consumers skip it.
+"""
 
 from __future__ import annotations
 
@@ -32,11 +38,14 @@ POLL_SECONDS: Final = 0.25
 PATIENCE_SECONDS: Final = {"no_copy": 2.0, "waiting": 15.0, "repairing": 120.0, "absent": 30.0}
 """How long the command waits without progress, by the state of a damaged range.
 
-"absent" applies to a broker that has left during the scrub.
+The key "absent" is not such a state. It applies to a broker that stopped reporting its log
+directories during the scrub.
 """
 
 
 class _DefaultToStartGroup(Group):
+    """A command group that runs `start` if the user types no subcommand."""
+
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         is_start = not args or (args[0].startswith("-") and args[0] not in ("-h", "--help"))
         if is_start and not ctx.resilient_parsing:
@@ -45,6 +54,8 @@ class _DefaultToStartGroup(Group):
 
 
 class Marker(StrEnum):
+    """The outcome to assume for a transaction whose commit or abort marker is lost."""
+
     COMMIT = "commit"
     ABORT = "abort"
 
@@ -198,7 +209,12 @@ def reset_count(
 def _wait_for_scrub(
     started: list[ScrubStatus], read: Callable[[], list[ScrubStatus]]
 ) -> list[ScrubStatus]:
-    """Wait for the passes and the repairs. A broker that has missed the start keeps its error."""
+    """Wait until the brokers have checked their logs and the repairs have ended or stalled.
+
+    `started` contains the brokers' responses to the start request, and `read` requests their
+    current statuses. Returns the last statuses. If the scrub could not start on a broker, the
+    result contains that broker's original error instead of its current status.
+    """
     missed = {broker.broker_id: broker for broker in started if not broker.directories}
     sizes: dict[tuple[int, str], int] = {}
     line = ProgressLine()

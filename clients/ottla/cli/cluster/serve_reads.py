@@ -1,4 +1,9 @@
-"""`ottla broker serve-reads`: lets clients read from a broker whose peers are silent."""
+"""`ottla broker serve-reads`: let clients read from a broker that cannot reach the other nodes.
+
+An isolated broker cannot tell whether another broker has replaced it as leader, so it withholds
+responses that could be stale. With this command, an operator declares that the nodes that do not
+respond (the *silent* ones) are really down.
+"""
 
 from __future__ import annotations
 

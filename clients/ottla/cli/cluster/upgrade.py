@@ -1,4 +1,8 @@
-"""`ottla upgrade status | finalize`."""
+"""`ottla upgrade status | finalize`.
+
+A *level* is a value of `metadata.version`. Each release of Ottla supports a range of levels. To
+*finalize* a level is to make the cluster use it, after which older releases cannot run.
+"""
 
 from __future__ import annotations
 
@@ -37,15 +41,17 @@ def upgrade() -> None:
 
 
 SILENT_MS_MAX = 5_000
-"""A voter that has not responded to the leader for longer is shown as stopped."""
+"""A voter is shown as stopped if it has not responded to the quorum's leader for longer than this.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Levels:
-    """The metadata levels of a cluster and its nodes.
+    """The `metadata.version` of a cluster, and the values that its nodes support.
 
-    `latest` is the highest level that any node supports. `obstacle` is the reason why it cannot be
-    finalized. `absent` has a word for each node that reports nothing: "stopped" or "unknown".
+    `finalized` is the level in use, and `latest` is the highest level that any node supports.
+    `obstacle` is the reason why `latest` cannot be finalized, if there is one. `absent` maps the id
+    of each node that reported no levels to "stopped" or "unknown".
     """
 
     nodes: Mapping[int, BrokerLevels | NodeLevels]
@@ -81,9 +87,10 @@ def _read_levels(admin: Admin) -> Levels:
 
 
 def _silent_voter_ids(voters: Sequence[QuorumReplica]) -> set[int]:
-    """Return the voters that do not respond to the leader.
+    """Return the ids of the voters that do not respond to the quorum's leader.
 
-    Their silence is measured from the newest fetch time, which is the leader's.
+    Each voter's last fetch time is compared with the newest fetch time of all voters, which is the
+    leader's. The clock of this machine is not used.
     """
     fetched_at = {voter.node_id: voter.last_fetch_timestamp_ms or 0 for voter in voters}
     newest = max(fetched_at.values(), default=0)
@@ -99,8 +106,9 @@ def _finalize_obstacle(
 ) -> str | None:
     """Return why `level` cannot be finalized, or None.
 
-    The active controller reports this. But an active controller of the first release does not know
-    later levels, so the nodes are checked first.
+    Normally a dry run on the active controller returns the reason. An active controller that runs
+    Ottla's first release does not recognize later levels, so this function first checks the highest
+    level of each node itself.
     """
     behind = [node for node, levels in nodes.items() if levels.level_max < level]
     if behind:

@@ -1,4 +1,10 @@
-"""Translations in which several options of another tool depend on each other."""
+"""Translations in which several options of another tool depend on each other.
+
+table.py translates a command line of kcat, rpk or Kafka's scripts one option at a time. An option
+that cannot be translated alone is saved as a *field* of the `CommandLine`. The functions here run
+after the whole line has been read, and turn the fields into Ottla's options and arguments. They
+change the line in place.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +34,11 @@ _ENTITY_OPTIONS: Final = {
     "clients": ("--client", "--any-client"),
     "ips": ("--ip", "--any-ip"),
 }
-"""For each entity type of kafka-configs, Ottla's options for one entity and for the default."""
+"""Ottla's two options for each entity type of kafka-configs.
+
+The first selects one entity by name. The second selects the type's default entity, and is None if
+the type has no default.
+"""
 
 
 def consume(line: CommandLine) -> None:
@@ -52,7 +62,8 @@ def consume(line: CommandLine) -> None:
 def _translate_patterns(line: CommandLine) -> None:
     """Translate topic patterns into --pattern options.
 
-    kcat and rpk search a pattern anywhere in a name. Ottla and Kafka match the whole name.
+    In kcat and rpk, a pattern may match any part of a topic's name. In Ottla and Kafka it must
+    match the whole name, so ".*" is added at each end that is not anchored.
     """
     for name in [
         argument for argument in line.arguments if line.values("regex") or argument.startswith("^")
@@ -77,7 +88,8 @@ def produce(line: CommandLine) -> None:
 def complete_kcat_produce(line: CommandLine) -> None:
     """Complete a line of `kcat -P`.
 
-    kcat hashes keys with CRC-32. It sends each file as one record, or with -l each line.
+    kcat hashes keys with CRC-32, so the translation selects that partitioner. kcat sends each file
+    as one record. With -l, it sends each line as one record.
     """
     if line.has("--key", "--key-separator") and not line.has("--partition", "--partitioner"):
         line.options.append(("--partitioner", "consistent_random"))
@@ -88,7 +100,10 @@ def complete_kcat_produce(line: CommandLine) -> None:
 
 
 def list_if_no_topic(line: CommandLine) -> None:
-    """List the topics if the line names none, since the other tools then describe all."""
+    """Change the command to `topic list` if no topic was typed.
+
+    The other tools describe all topics in that case.
+    """
     if not line.arguments:
         line.command = ["topic", "list"]
 
@@ -99,6 +114,7 @@ def status_if_no_topic(line: CommandLine) -> None:
 
 
 def put_group_first(line: CommandLine) -> None:
+    """Order the arguments as `group delete-offsets` expects them: the group, then the topics."""
     line.arguments = [*line.values("group"), *line.arguments, *line.values("topic")]
 
 
@@ -119,12 +135,17 @@ def move_topics_to_options(line: CommandLine) -> None:
 
 
 def join_name_and_value(line: CommandLine) -> None:
+    """Join rpk's two arguments `NAME VALUE` into Ottla's single argument `NAME=VALUE`."""
     if len(line.arguments) == 2 and "=" not in line.arguments[0]:
         line.arguments = ["=".join(line.arguments)]
 
 
 def entities(line: CommandLine) -> None:
-    """Translate the entities of kafka-configs, which pairs types and names in their order."""
+    """Translate the --entity-type, --entity-name and --entity-default options of kafka-configs.
+
+    kafka-configs pairs the first type with the first name or default, the second with the second,
+    and so on.
+    """
     if line.tool and any(re.match(r"[^=]*[+-]=", change) for change in line.arguments):
         line.caveats.append("kafka-configs has no += or -=; in Ottla they change a list's items.")
     names = [None if key == "default" else name for key, name in line.fields if key != "type"]

@@ -1,10 +1,12 @@
-"""Decides whether a translation is called equivalent, or only the closest command.
+"""Decides whether a translated command line is presented as equivalent to what the user typed.
 
-It is equivalent if a test runs the real tool and Ottla's command, and finds the same effect. That
-holds for a tool, a command and the options that the tests use.
+This package translates command lines of other tools, such as kcat, into Ottla's. A translation is
+*equivalent* only if a test runs both the real tool and Ottla's command, and finds the same effect.
+The test must cover the tool, the command and every option that the user typed. Any other
+translation is presented as "the closest command", with caveats.
 
-The cases are in tests/support/client/equivalents.py. A unit test checks that they cover exactly
-`TESTED_OPTIONS`.
+The test cases are in tests/support/client/equivalents.py. A unit test checks that they cover
+exactly `TESTED_OPTIONS`.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ _TOOL_PATTERN: Final = r"(?:\S*[/\\])?(kcat|kafka-[a-z-]+)(?:\.sh|\.bat)?"
 _OPTIONS_TESTED_BY_VALUE: Final = ("--entity-type", "--resource-pattern-type", "-o")
 """Each value of these options needs a test of its own."""
 ARGUMENT: Final = "ARGUMENT"
-"""The placeholder for a word that belongs to no option."""
+"""Stands for a positional argument in the list of the options that the user typed."""
 
 _ACL_OPTIONS = (
     "--bootstrap-server --allow-principal --allow-principal… --allow-host --operation --operation… "
@@ -51,8 +53,11 @@ TESTED_OPTIONS: Final = {
     ),
     ("kcat", "consume"): "-C -b -t -p -e -q -c -f -K -o=beginning",
 }
-"""The tested options for each tool and Ottla command. The first selects the tool's action, so a
-line must have it. "…" marks an option that is repeated."""
+"""The tested options for each pair of another tool and an Ottla command.
+
+The first option selects the tool's action, so an equivalent command line must contain it. A
+trailing "…" means that the option is also tested when it is given more than once.
+"""
 
 _DIFFERENCES: Final = {
     "consume": "The output and the client's settings are Ottla's.",
@@ -94,7 +99,10 @@ def used_options(line: CommandLine) -> set[str]:
 
 
 def caveats(line: CommandLine) -> list[str]:
-    """Return why the translation may have another effect. An equivalent has no such reason."""
+    """Return sentences on why the translation may have another effect than the typed command.
+
+    The list is empty if the translation is equivalent.
+    """
     command = " ".join(line.command)
     proven, used = TESTED_OPTIONS.get((line.tool, command), "").split(), used_options(line)
     if not proven or proven[0] not in used:

@@ -1,8 +1,9 @@
-"""Decides what happens to a command line that another tool would understand.
+"""Decides what happens when a user types a command line of another tool, such as kcat or rpk.
 
-A translation runs only if it is complete and only reads. Every other one is shown as a hint, so a
-mistake in the table cannot change a cluster. A translation is called the closest command, unless
-`equivalence` knows a test of it.
+The line is translated into an Ottla command. That command runs only if every option was translated
+and the command is read-only. Otherwise it is printed as a hint, so a mistake in the translation
+table cannot change a cluster. The messages call a translation "the closest command", unless
+`equivalence` lists it as tested against the real tool.
 """
 
 from __future__ import annotations
@@ -61,6 +62,6 @@ def resolve_arguments(arguments: Sequence[str], tree: RootGroupLoader) -> list[s
 def _is_read_only(line: CommandLine) -> bool:
     if not line.command or line.has("--help"):
         return True
-    # A member of a group commits offsets.
+    # A consumer that joins a group commits offsets, so it is not read-only.
     is_member = line.command == ["consume"] and line.has("--group", "--share")
     return line.command[-1] in _READ_ONLY_COMMANDS and not is_member

@@ -8,8 +8,9 @@ The two tools share the names of their options, but not their meaning:
     no operation, to remove    the entry "All"   every entry
     no host, to remove         the host "*"      every host
 
-One Ottla command has one principal and one permission, so a line may become several commands. Their
-order opens no access in between: a deny entry is added first, and removed last.
+An *entry* is one ACL entry. An Ottla command takes one principal and one permission (allow or
+deny), so one typed line may become several commands. Deny entries are added first and removed last.
+Otherwise a principal could have too much access between two of the commands.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _RESOURCE_TYPES_BY_ROLE: Final = {
 
 
 def add(line: CommandLine) -> None:
-    """Translate a line that adds entries."""
+    """Translate a command line that adds ACL entries."""
     grants = _grants(line, default="all" if _is_kafka_acls(line) else "")
     commands = [
         _acl_command(line, permission, [principal, *grant], _host_options(line, permission))
@@ -41,7 +42,7 @@ def add(line: CommandLine) -> None:
 
 
 def remove(line: CommandLine) -> None:
-    """Translate a line that removes entries."""
+    """Translate a command line that removes ACL entries."""
     is_script = _is_kafka_acls(line)
     chosen = [
         (permission, principal)
@@ -72,7 +73,7 @@ def remove(line: CommandLine) -> None:
 
 
 def show(line: CommandLine) -> None:
-    """Translate a line that lists entries."""
+    """Translate a command line that lists ACL entries."""
     permissions = [name for name in ("allow", "deny") if line.values(name)]
     for permission in permissions:
         line.options += [("--principal", name) for name in _principals(line, permission)]
@@ -87,6 +88,7 @@ def _is_kafka_acls(line: CommandLine) -> bool:
 
 
 def _field_values(line: CommandLine, field: str) -> list[str]:
+    """Return the names that were typed for an option, split or trimmed as the other tool would."""
     values = line.values(field)
     if not _is_kafka_acls(line):
         rows = csv.reader(" ".join(value.splitlines()) for value in values)
@@ -126,7 +128,11 @@ def _resources(line: CommandLine) -> list[str]:
 
 
 def _grants(line: CommandLine, *, default: str) -> list[list[str]]:
-    """Return the operations and resources of each command. `default` is empty if there is none."""
+    """Return the arguments of each command to generate: its operations, followed by its resources.
+
+    `default` is the operation to use if the user typed none. It is empty if the other tool requires
+    an operation.
+    """
     resources = _resources(line)
     operations = ",".join(
         re.sub("(?<=[a-z])_?(?=[A-Z])|_", "-", name).lower()
@@ -177,6 +183,7 @@ def _acl_command(
 
 
 def _replace_commands(line: CommandLine, commands: list[CommandLine]) -> None:
+    """Make `line` the first of `commands`, and store the rest as its `further_commands`."""
     if not commands:
         line.arguments = []
         return

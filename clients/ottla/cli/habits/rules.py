@@ -1,4 +1,6 @@
-"""The kinds of entries in the translation table.
+"""The types of the table (table.py) that translates other tools' command lines into Ottla's.
+
+A *rule* maps an option of another tool, such as kcat or rpk, to a result.
 
 The key of a rule is the option's names, and a pattern if the option has a value:
 
@@ -8,7 +10,8 @@ The key of a rule is the option's names, and a pattern if the option has a value
     "-d !"                a flag, only if no value follows it
 
 A rule's result is usually a template. In "--from {1}", {0} is the value and {1} the first group of
-the pattern. Words before the first option are arguments. An empty template drops the option.
+the pattern. In a template, the words before the first option become positional arguments. An empty
+template drops the option.
 """
 
 from __future__ import annotations
@@ -48,7 +51,8 @@ class Each:
 class Field:
     """Marks an option whose meaning depends on other options.
 
-    Its value is saved in `CommandLine.fields` under `name`.
+    Its value is saved in `CommandLine.fields` under `name`. A function translates the saved values
+    after the whole line has been read.
     """
 
     name: str
@@ -60,7 +64,7 @@ Rules: TypeAlias = Mapping[str, Result]
 
 @dataclass(slots=True)
 class CommandLine:
-    """A command line in Ottla's words."""
+    """A parsed command line, translated into Ottla's command, arguments and options."""
 
     command: list[str]
     global_options: list[str] = field(default_factory=list)
@@ -71,7 +75,10 @@ class CommandLine:
     fields: list[tuple[str, str]] = field(default_factory=list)
     """Names and values that are translated only after the whole line has been read."""
     differences: list[str] = field(default_factory=list)
-    """Sentences about what the line does not do as typed."""
+    """Sentences about what could not be translated.
+
+    If there are any, a translation does not run.
+    """
     caveats: list[str] = field(default_factory=list)
     """Sentences about how Ottla's command differs, although every option is translated."""
     further_commands: list[CommandLine] = field(default_factory=list)
@@ -81,9 +88,11 @@ class CommandLine:
     typed: list[tuple[str, str]] = field(default_factory=list)
     """The options as the user typed them, each with the word after it."""
     ambiguities: list[AmbiguousOption] = field(default_factory=list)
+    """Warnings about options that the user may have meant differently."""
     is_translated: bool = False
+    """Whether anything had to be translated. It is False for an ordinary Ottla command line."""
     error: str | None = None
-    """Why the line must not run, even if it is Ottla's own."""
+    """An error that keeps the line from running, even if the line needed no translation."""
 
     @property
     def words(self) -> list[str]:
@@ -93,18 +102,21 @@ class CommandLine:
         return [*self.global_options, *self.command, *self.arguments, *options]
 
     def has(self, *names: str) -> bool:
+        """Return whether the line has at least one of these Ottla options."""
         return any(option[0] in names for option in self.options)
 
     def values(self, name: str) -> list[str]:
+        """Return all values that are saved in `fields` under `name`."""
         return [value for key, value in self.fields if key == name]
 
     def value(self, name: str, default: str = "") -> str:
+        """Return the last value that is saved in `fields` under `name`, or `default`."""
         return [default, *self.values(name)][-1]
 
 
 @dataclass(frozen=True, slots=True)
 class ForeignCommand:
-    """A command of another tool."""
+    """A command of another tool, and how to translate it into an Ottla command."""
 
     typed: str
     """A pattern for the first words of the other tool's command."""
@@ -115,8 +127,12 @@ class ForeignCommand:
     rules: Rules = field(default_factory=dict)
     """Rules that take precedence over the options of Ottla's command."""
     defaults: Mapping[str, str] = field(default_factory=dict)
-    """Options that imitate the tool's defaults, each with the options that make it needless."""
+    """Ottla options that are added to imitate the other tool's defaults.
+
+    Each key is such an option. It is not added if the line already has it, or has one of the
+    space-separated options in the key's value.
+    """
     combine: Callable[[CommandLine], None] | None = None
     """A function that completes the line from its fields."""
     difference: str = ""
-    """A sentence on how Ottla's command differs. If it is set, the command is only shown."""
+    """A sentence on how Ottla's command differs. If it is set, the command is printed, not run."""

@@ -1,7 +1,9 @@
-"""What the commands and options of kcat, rpk, Docker and Kafka's scripts are called in Ottla.
+"""The table that translates the command lines of kcat, rpk, Docker and Kafka's scripts into
+Ottla's.
 
-`rules` explains the notation. To support another command, add a row here and a line to
-tests/support/client/habits.py. A row is only the closest command until `equivalence` lists it.
+rules.py explains the notation. To support another command, add a row here and a test case to
+tests/support/client/habits.py. A translation is presented to the user as "the closest command", not
+as an equivalent, until equivalence.py lists it as tested against the real tool.
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ TOOL_NAME_PATTERN: Final = r"(?:\S*/)?(?:kcat|kafkacat|rpk|docker[ -]compose|doc
 OPTIONS_BEFORE_COMMAND: Final = "-b|-X|-F|--bootstrap-server|--brokers|--command-config|--profile"
 """Options with a value that may precede the command."""
 OPTIONS_BEFORE_SUBCOMMAND: Final = "--bootstrap-server|--command-config"
+"""Options with a value that may stand between a command and its subcommand."""
 
 SYNONYMS: Final = {
     r"(?:\S*[/\\])?kafka-([a-z-]+)(?:\.sh|\.bat)?": r"\1",
@@ -56,7 +59,7 @@ SYNONYMS: Final = {
     r"dump-log": "log dump",
     r"cluster partitions list": "topic list",
 }
-"""Other names for the first words, applied in this order."""
+"""Regular expressions for the first words of a line, with their replacements, applied in order."""
 
 _LOGIN_ADVICE = Unsupported(
     "use --user, --password-file, --sasl-mechanism and --tls-ca, or store these in "
@@ -90,7 +93,10 @@ COMMON_RULES: Final[Rules] = {
     "-g .*": "--group {0}",
     "-p .*": "--partition {0}",
 }
-"""Rules for every command that lacks the typed option and has the translated option."""
+"""Fallback rules for all commands.
+
+Such a rule applies only if Ottla's command lacks the typed option and has the translated option.
+"""
 
 _TOPIC_RULES: Rules = {"-t|--topic .*": "{0}"}
 _GROUP_RULES: Rules = {"-g|--group .*": "{0}"}
@@ -288,8 +294,11 @@ RULES_BY_COMMAND: Final[dict[str, Rules]] = {
     "logs": {"--tail [0-9]+": "--lines {0}", "-t|--timestamps": ""},
     "status": {"-a|--all": ""},
 }
-"""Rules for each of Ottla's commands, however it was reached. A rule for an option that the command
-has must match only values that the command refuses, or be marked as `AmbiguousOption`.
+"""The rules for each Ottla command, whether the user typed its own name or another tool's command.
+
+These rules also see ordinary Ottla command lines, whose meaning must not change. So if the command
+has the option itself, the rule must match only values that the command rejects, or its result must
+be an `AmbiguousOption`.
 """
 
 FOREIGN_ARGUMENTS: Final = {"consume": r"\^"}
@@ -301,6 +310,7 @@ COMBINATIONS: Final[dict[str, Callable[[CommandLine], None]]] = {
     "acl list": rights.show,
     **dict.fromkeys(_CONFIG_COMMANDS + _QUOTA_COMMANDS, combine.entities),
 }
+"""For each Ottla command, the function that translates options that depend on each other."""
 
 _FROM_BEGINNING = {"--from-beginning": "--from --to-end --until --last"}
 _READ_COMMITTED_DEFAULT = {"--isolation read_committed": ""}
@@ -479,7 +489,8 @@ FOREIGN_COMMANDS: Final = (
     ForeignCommand(
         "", "consume", "-t", _KCAT_CONSUME, _KCAT_DEFAULTS, difference=_CONSUME_OR_PRODUCE_NOTE
     ),
-    # Kafka's scripts, and rpk's commands for rights. With "|", the script's name may be left out.
+    # Kafka's scripts, and rpk's ACL commands. A pattern that ends in "|" also matches if the
+    # script's name is left out.
     ForeignCommand(
         "(?:avro|protobuf|json-schema)-console-consumer", "consume", defaults={"--decode": ""}
     ),
@@ -647,4 +658,4 @@ FOREIGN_COMMANDS: Final = (
         difference="Describe a cluster in ~/.config/ottla/clusters.toml, and use --cluster NAME.",
     ),
 )
-"""The commands of other tools. The first one that fits a line applies."""
+"""The commands of other tools. The first entry that matches a command line is used."""

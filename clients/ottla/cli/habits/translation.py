@@ -1,7 +1,8 @@
-"""Applies the translation table to a command line.
+"""Translates a command line of another tool, such as kcat or rpk, into an Ottla command line.
 
-A line that Ottla's own parser accepts is never translated: on Ottla's commands, the table has rules
-only for options and values that the command would refuse.
+table.py contains the rules, and rules.py explains their notation. A line that Ottla's own parser
+accepts is never translated, because the rules for Ottla's commands match only options and values
+that the command would reject.
 """
 
 from __future__ import annotations
@@ -23,12 +24,15 @@ from ottla.cli.habits.rules import (
 )
 
 RootGroupLoader = Callable[[str], Any]
-"""Returns the top-level group, with at least the command of this name."""
+"""Takes a command's name, and returns the top-level `ottla` group with at least that command
+loaded.
+"""
 
 _HELP: Final = ("-h", "--help")
 _RUN_MODES: Final = ("--dry-run", "--execute")
 _FREE_TEXT: Final = ("TEXT", "KEY", "FORMAT")
-"""The values with these placeholders are the user's data, and may look like an option."""
+"""Metavars of the options whose values are the user's data, and may therefore look like an option.
+"""
 
 
 def translate(arguments: Sequence[str], tree: RootGroupLoader) -> CommandLine | None:
@@ -109,7 +113,10 @@ def _split_leading_options(words: list[str], root: Any) -> tuple[list[str], list
 
 
 def _ottla_command(words: list[str], tree: RootGroupLoader) -> str | None:
-    """Return the Ottla command that the first words name, or None. A group does not count."""
+    """Return the Ottla command that the first words spell, such as "topic list", or None.
+
+    A group without a subcommand, such as "topic", also returns None.
+    """
     command = tree(words[0]) if words and not words[0].startswith("-") else None
     for count, word in enumerate(words, start=1):
         command = command and command.get_command(None, word)
@@ -165,8 +172,9 @@ def _ignored_values(
 ) -> Iterator[AmbiguousOption]:
     """Yield a warning for each ignored value of a repeated option that takes one value.
 
-    The parser keeps the last value. Scripts override options this way, so a repetition is no error,
-    and must not widen a command to further topics or partitions.
+    The parser keeps only the last value. Scripts rely on that to override an option, so repeating
+    an option is not an error. The values are not combined either, because the command would then
+    apply to more topics or partitions than the script intends.
     """
     values: dict[str, list[str]] = {}
     for name, *value in options:
@@ -206,7 +214,8 @@ class _LineParser:
                 self._read_option(name, value if has_value else None)
             elif word.startswith("-") and word != "-":
                 if not self._read_option(word[:2], word[2:] or None) and word[2:]:
-                    words.insert(0, f"-{word[2:]}")  # several flags in one word
+                    # The rest of the word is more flags, as in -qe.
+                    words.insert(0, f"-{word[2:]}")
             else:
                 self._line.arguments.append(word)
                 self._line.typed.append((equivalence.ARGUMENT, word))
@@ -217,7 +226,11 @@ class _LineParser:
         return self._line
 
     def complete(self) -> None:
-        """Add what follows from the whole line, and report what the command would refuse."""
+        """Finish the translation after all words have been read.
+
+        This adds the other tool's defaults, and translates the options that depend on each other.
+        Anything that Ottla's command would reject is added to the line's `differences`.
+        """
         line, foreign_command = self._line, self._foreign_command
         if line.has(*_HELP):
             line.arguments, line.options, line.differences = [], [("--help",)], []
@@ -242,13 +255,18 @@ class _LineParser:
         if line.differences and "--dry-run" in self.ottla_options:
             self._force_dry_run()
         elif line.differences and line.command == ["down"] and line.has("--delete"):
-            # An option that was left out may have limited the deletion.
+            # An option that could not be translated may have limited the deletion, so the suggested
+            # command must not delete.
             line.options.remove(("--delete",))
         if foreign_command.difference:
             line.differences.append(foreign_command.difference)
 
     def _force_dry_run(self) -> None:
-        """Make the commands change nothing. An option that was left out may have limited them."""
+        """Add --dry-run to the suggested commands.
+
+        An option that could not be translated may have limited their effect. Without that option,
+        they could change more than the user intended.
+        """
         for line in (self._line, *self._line.further_commands):
             kept = [option for option in line.options if option[0] not in _RUN_MODES]
             line.options = [*kept, ("--dry-run",)]
@@ -275,7 +293,11 @@ class _LineParser:
             line.differences.append("The command takes fewer arguments than you typed.")
 
     def _read_option(self, name: str, attached: str | None) -> bool:
-        """Read one option. Return whether it has used `attached`, the rest of its word."""
+        """Read one option, and return whether it consumed `attached`.
+
+        `attached` is the text that follows the option's name in the same word, as in -n5 or
+        --num=5.
+        """
         self.seen_options.append(name)
         following = attached if attached is not None else next(iter(self._words), None)
         self._line.typed.append((name, following or ""))
@@ -306,6 +328,11 @@ class _LineParser:
         return bool(values)
 
     def _copy_option(self, name: str, attached: str | None, following: str | None) -> bool:
+        """Copy an option untranslated, or record a difference if Ottla's command lacks it.
+
+        `following` is the option's possible value: `attached`, or else the next word. Returns
+        whether `attached` was consumed.
+        """
         line, parameter = self._line, self.ottla_options.get(name)
         if parameter is None and name not in _HELP:
             line.differences.append(f"Ottla has no equivalent of {name}.")
@@ -337,7 +364,7 @@ class _LineParser:
 
     def _apply_rule(self, name: str, result: Result, values: list[str]) -> None:
         if isinstance(result, Unsupported):
-            # Only the name of a setting is repeated: its value may be a password.
+            # The message quotes only the name of a setting, because its value may be a password.
             is_setting = name == "-X" or name.endswith("property")
             setting = re.match(r"[\w.]+(?==)", values[0]) if is_setting else None
             typed = f"{name} {setting[0]}" if setting else name
@@ -363,7 +390,11 @@ class _LineParser:
 
 
 def _find_rule(name: str, following: str | None, *tables: Rules) -> tuple[Result, list[str]] | None:
-    """Return the first rule for an option, with the value and its groups. A flag has no value."""
+    """Return the result of the first rule that matches an option, or None.
+
+    The result comes with a list of the option's value and the groups of the rule's pattern. The
+    list is empty if the rule is for a flag.
+    """
     for rules in tables:
         for key, result in rules.items():
             names, _, pattern = key.partition(" ")

@@ -1,4 +1,10 @@
-"""`ottla broker drain | fill | remove | unregister`."""
+"""`ottla broker drain | fill | remove | unregister`.
+
+To *drain* a broker is to move all replicas off it, and to *fill* it is to move a fair share of the
+replicas onto it. These commands submit a *goal*: a desired placement that the controller stores and
+pursues by itself. If the cluster does not support goals, drain and fill plan the moves in this
+process instead (own_mover.py). A broker's `Holdings` list the data that it still stores.
+"""
 
 from __future__ import annotations
 
@@ -165,6 +171,10 @@ def _move_replicas(
     detach: bool,
     json_output: bool,
 ) -> None:
+    """Drain, fill or remove a broker. `kind` is "drain", "fill" or "remove".
+
+    `rate` is the throttle in bytes per second, or None for no throttle.
+    """
     from ottla.cli.moves.goals import require_goals, run_goal
     from ottla.protocol.calls.moves import Goal
 
@@ -194,6 +204,7 @@ def _move_without_goal(
     dry_run: bool,
     json_output: bool,
 ) -> None:
+    """Plan a drain or a fill in this process and run it, for a cluster that has no goals."""
     from ottla.cli.moves.cluster_layout import read_holdings
     from ottla.cli.moves.move_progress import MoveError
     from ottla.cli.moves.moving import carry_out
@@ -217,6 +228,7 @@ def _move_without_goal(
 
 
 def _warn_of_diverged_folders(broker_id: int, holdings: Holdings) -> None:
+    """Warn of log folders that the broker has renamed out of use, and that still contain records."""
     for folder in holdings.set_aside:
         note(visible(f"warning: {folder} may have the only copy of committed records."))
     if holdings.set_aside:

@@ -1,4 +1,9 @@
-"""Collects what the planner needs to know about the partitions of a cluster."""
+"""Collects the state of a cluster that is needed to plan a reassignment of its partitions.
+
+The planner itself is `ottla.core.reassignment.planner`. It places no new replicas on a *drained*
+broker (see `ottla broker drain`), nor on a broker whose log directories are all *cordoned*, which
+means closed to new replicas.
+"""
 
 from __future__ import annotations
 
@@ -22,9 +27,10 @@ if TYPE_CHECKING:
 
 
 ANSWER_MS_MAX: Final = 2_000
-"""Time-out of a request to a broker that is asked repeatedly."""
+"""The time-out of a request to one broker, for commands that poll the brokers or ask each in turn.
+"""
 FREE_SHARE_MAX: Final = 0.9
-"""The share of a broker's free space that a plan may use. Producers need the rest meanwhile."""
+"""The fraction of a broker's free space that a plan may fill. The rest is left for producers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +50,8 @@ class ClusterLayout:
     def partitions(self, topics: Collection[str] = ()) -> list[PartitionPlace]:
         """Return the partitions of these topics, or of all topics, internal ones included.
 
-        A partition that is moving has its target replicas.
+        A partition that is being reassigned is returned with its target replicas, not its current
+        ones.
         """
         from ottla.core.reassignment.planner import PartitionPlace
         from ottla.core.reassignment.progress import bytes_of
@@ -79,6 +86,10 @@ class ClusterLayout:
         return [Broker(b, live[b].rack, self._usable_bytes(b), b in closed) for b in sorted(ids)]
 
     def _usable_bytes(self, broker_id: int) -> int | None:
+        """Return how many bytes a plan may add to a broker, or None if its free space is unknown.
+
+        The bytes that running reassignments still have to copy to the broker are subtracted.
+        """
         from ottla.core.reassignment.progress import bytes_of
 
         if broker_id not in self.free_bytes:
@@ -112,7 +123,8 @@ def layout_of(admin: Admin) -> ClusterLayout:
     live_ids = [broker.broker_id for broker in live]
     ongoing = admin.list_reassignments()
     topics = tuple(admin.list_topics(internal=True))
-    ongoing += admin.list_reassignments()  # a move may have begun or ended meanwhile
+    # A reassignment may have begun or ended while the topics were listed.
+    ongoing += admin.list_reassignments()
     directories = admin.describe_log_directories(live_ids)
     free_bytes = {
         broker_id: sum(
@@ -140,7 +152,11 @@ def layout_of(admin: Admin) -> ClusterLayout:
 
 
 def read_holdings(admin: Admin, broker_id: int) -> Holdings:
-    """Return the replicas of a broker. Before release 0.5.0, only those that the user may see."""
+    """Return whether a broker is registered, and which replicas it has.
+
+    For a cluster older than release 0.5.0, the result covers only the topics that the user may
+    describe.
+    """
     from ottla.client.errors import UnsupportedApiError
     from ottla.protocol.calls.moves import Holdings
 
@@ -148,7 +164,8 @@ def read_holdings(admin: Admin, broker_id: int) -> Holdings:
         return admin.broker_holdings(broker_id)
     except UnsupportedApiError:
         pass
-    except ProtocolError as error:  # An older broker mistakes the call for a change of settings.
+    # An older broker mistakes this request for a change of settings, and may deny it.
+    except ProtocolError as error:
         if error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
             raise
     partitions = [
@@ -164,7 +181,10 @@ def read_holdings(admin: Admin, broker_id: int) -> Holdings:
 def check_nothing_is_hidden(
     admin: Admin, layout: ClusterLayout, broker_ids: Collection[int]
 ) -> None:
-    """Raise ConfigError if these brokers may have replicas that the layout lacks."""
+    """Raise ConfigError if these brokers may have replicas that the layout lacks.
+
+    The layout lacks the topics that the user may not describe, and those created after it was read.
+    """
     visible = {topic.name for topic in layout.topics}
     for broker_id in broker_ids:
         if broker_id in layout.sizes:
@@ -217,7 +237,10 @@ def latest_sizes(
 def plan_for(
     places: ClusterLayout, topics: Collection[str], ids: Collection[int], wishes: Wishes
 ) -> list[Change]:
-    """Return the plan that puts the partitions of these topics, or of all, on these brokers."""
+    """Plan how to place the partitions of `topics` on the brokers `ids`.
+
+    An empty `topics` selects all topics. `wishes` contains the planner's options.
+    """
     from ottla.core.reassignment.planner import plan
 
     for broker_id in sorted(places.drained.intersection(ids)):

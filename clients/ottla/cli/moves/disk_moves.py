@@ -1,6 +1,6 @@
 """Reports the moves between the disks of a broker (AlterReplicaLogDirs).
 
-The controller does not know these moves. Each broker reports its own as future logs in
+The controller does not track these moves. Each broker reports its own moves as future logs in
 DescribeLogDirs, so a command has to ask every live broker.
 """
 
@@ -112,7 +112,7 @@ def show_disk_moves(moves: Sequence[DiskMove]) -> None:
 
 
 def note_disk_moves(moves: Sequence[DiskMove]) -> None:
-    """Name the moves on standard error, for a command whose result does not cover them."""
+    """Print a note about the moves on standard error, for a command whose output omits them."""
     if moves:
         names = [*dict.fromkeys(f"{move.topic}-{move.index}" for move in sorted(moves))]
         brokers = brokers_text({move.broker_id for move in moves})

@@ -1,4 +1,8 @@
-"""Submits a reassignment goal, such as draining a broker, and waits until it is reached."""
+"""Submits a reassignment goal, such as draining a broker, and waits until it is reached.
+
+A *goal* is a desired placement of replicas. The controller stores it, and plans and runs the moves
+by itself, so they continue if the command is stopped.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +24,7 @@ POLL_SECONDS: Final = 0.5
 
 
 def require_goals(admin: Admin, instead: str) -> None:
+    """Raise MoveError if the cluster does not support goals. `instead` is the error's advice."""
     if not admin.has_goals():
         raise MoveError(
             f"this needs Ottla 0.5.0 and metadata.version {Level.GOALS} "
@@ -73,6 +78,10 @@ def wait_for(
 
 
 def _active_statuses(admin: Admin, goals: Sequence[Goal]) -> list[GoalStatus]:
+    """Return the statuses of the goals that are not reached yet.
+
+    Raises MoveError if one of the goals was withdrawn or replaced.
+    """
     statuses = {status.goal: status for status in admin.move_status().goals}
     for goal in goals:
         if goal not in statuses:

@@ -1,4 +1,8 @@
-"""`ottla healing status | pause | resume`: control the automatic re-replication of partitions."""
+"""`ottla healing status | pause | resume`: control the automatic re-replication of partitions.
+
+With *healing*, the controller replaces the replicas of a dead broker by new replicas on other
+brokers.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""`ottla leader elect`."""
+"""`ottla leader elect`: run preferred or unclean leader elections.
+
+An unclean election may choose a replica that lacks records. If the topic is copied to the *archive*
+(the cluster's storage for backups and tiered records), the new leader restores the missing records
+that the archive has. The command's output mentions this.
+"""
 
 from __future__ import annotations
 
@@ -137,7 +142,10 @@ def _preview_elections(
     unclean: bool,
     json_output: bool,
 ) -> None:
-    """Show the partitions that need an election. Kafka's request has no dry run of its own."""
+    """Show the partitions that need an election, and raise OttlaError if one would fail.
+
+    Kafka's ElectLeaders request has no dry run, so the result is predicted from the metadata.
+    """
     from ottla.client.administration.hidden import has_hidden_topics
     from ottla.client.inspection.demotion import demoted_brokers
 
@@ -186,7 +194,7 @@ def _preview_elections(
 def _show_loss(
     bootstrap: str | None, elections: list[tuple[str, PartitionDescription, int]]
 ) -> None:
-    """Show how many bytes the live replicas of leaderless partitions have."""
+    """Show what an unclean election may lose, by the size of each live replica's log."""
     with common.admin(bootstrap) as admin:
         live = [
             broker.broker_id for broker in admin.describe_cluster().brokers if not broker.fenced
@@ -217,7 +225,10 @@ def _show_loss(
 
 
 def _archived_topics(admin: Admin, topics: set[str]) -> tuple[set[str], str]:
-    """Return the topics that continue from the archive, and a note about the archive."""
+    """Return the topics whose missing records an unclean election restores from the archive.
+
+    The second result is a note about the archive for the user, or "".
+    """
     from ottla.client.configs import ConfigResource, ResourceKind
 
     def is_archived(topic: str) -> bool:

@@ -1,4 +1,8 @@
-"""Shows the progress of moves, and what they wait for, on standard error."""
+"""Shows the progress of partition reassignments (*moves*) on standard error.
+
+It also prints the *delays*: the reasons that the controller reports for moves that wait or are
+blocked.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,9 @@ from ottla.protocol.calls.moves import Progress
 DELAY_SECONDS: Final = 2.0
 """How long a delay must last before it is printed."""
 BLOCKED_SECONDS_MAX: Final = 60.0
-"""How long all moves may stay blocked before the command fails. A broker can restart in this time.
+"""How long all moves may stay blocked before the command fails.
+
+This is long enough for a broker to restart.
 """
 CLUSTER_CONTINUES_NOTE: Final = (
     "The cluster continues by itself; run the same command again to see the progress."
@@ -25,7 +31,7 @@ CLUSTER_CONTINUES_NOTE: Final = (
 
 
 class MoveError(OttlaError):
-    """The replicas are not where a command has asked for them."""
+    """A reassignment cannot start, or has not put the replicas where the command requested."""
 
 
 class MoveProgress:
@@ -51,7 +57,10 @@ class MoveProgress:
         self._line("  ".join([*parts, f"{done_count} of {total_count} partitions done"]))
 
     def explain(self, progresses: Sequence[Progress]) -> None:
-        """Print each lasting delay once. Raises MoveError if the moves stay blocked."""
+        """Print each delay once, after it has lasted for `DELAY_SECONDS`.
+
+        Raises MoveError if all moves have been blocked for `BLOCKED_SECONDS_MAX`.
+        """
         now = time.monotonic()
         texts = delay_lines(progresses)
         self._delayed_since = {text: self._delayed_since.get(text, now) for text in texts}

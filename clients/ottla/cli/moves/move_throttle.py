@@ -1,8 +1,13 @@
 """Sets and removes the throttle of a reassignment, and leaves other throttles as they are.
 
-The lists of the topics are set before the rates of the brokers, and removed after them. If a
-command is interrupted, the next one knows by the lists that the rates belong to a reassignment. If
-a broker has a rate and there are no lists, somebody else has set the rate. It is not changed.
+Kafka's throttle consists of two kinds of settings. The *lists* are topic settings that select the
+throttled replicas (`leader.replication.throttled.replicas` and its `follower` twin). The *rates*
+are broker settings in bytes per second.
+
+The lists are set before the rates, and removed after them. So if a command is interrupted, its
+rates never remain without its lists, and the next command can tell that the rates belong to a
+reassignment. If a broker has a rate and there are no lists, somebody else has set that rate, and it
+is not changed.
 """
 
 from __future__ import annotations
@@ -30,7 +35,8 @@ if TYPE_CHECKING:
 class MoveThrottle:
     """The replication throttle for the reassignment of `partitions`.
 
-    It includes the settings that an interrupted command has left for these partitions.
+    If an interrupted command has left throttle settings for these partitions, this object adopts
+    them, and `end` removes them too.
     """
 
     def __init__(self, admin: Admin, partitions: Collection[tuple[str, int]]) -> None:
@@ -75,7 +81,8 @@ class MoveThrottle:
     def end(self) -> None:
         """Remove the throttle, including the settings that an earlier command has left.
 
-        The rates stay while another reassignment is throttled. They are removed when that one ends.
+        If another running reassignment is throttled too, the brokers' rates are kept. They are
+        removed when the other reassignment ends.
         """
         from ottla.client.configs import ConfigChange, ConfigOperation
 
@@ -118,7 +125,7 @@ class MoveThrottle:
             self._admin.alter_configs(_topic_resource(throttled.topic), [change])
 
     def _read_lists(self, topics: Iterable[str]) -> dict[str, dict[str, str]]:
-        """Return the lists of throttled replicas that are set for each topic itself."""
+        """Return the lists of throttled replicas that are set on each topic, ignoring defaults."""
         return {
             topic: {
                 entry.name: entry.value or ""
@@ -129,7 +136,7 @@ class MoveThrottle:
         }
 
     def _broker_rates(self, broker_id: int) -> dict[str, str]:
-        """Return the throttled rates that are set for this broker itself."""
+        """Return the throttle rates that are set dynamically on this broker, ignoring defaults."""
         return {
             entry.name: entry.value or ""
             for entry in self._admin.describe_configs(_broker_resource(broker_id))

@@ -1,7 +1,8 @@
-"""Applies a plan: begin the moves, show the progress, and read the replicas back.
+"""Applies a reassignment plan: starts the moves, shows their progress, and verifies the result.
 
-The command can be stopped at any time and run again. The cluster continues the moves meanwhile, and
-the next run recognises those that are done.
+A *move* is the reassignment of one partition, and its *target* is the list of replicas that the
+partition should end up with. The command can be stopped at any time and run again. The cluster
+continues the moves meanwhile, and the next run skips the moves that are done.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 
 POLL_SECONDS: Final = 0.5
 LAST_LOOKS_MAX: Final = 10
-"""How often a broker is asked after all moves have ended, if its response may be outdated."""
+"""The most polls after all moves have ended. A broker's first responses may still be outdated."""
 
 
 def carry_out(admin: Admin, targets: Targets, rate: int | None) -> int:
@@ -68,7 +69,8 @@ def _current_replicas(admin: Admin, targets: Targets) -> Targets:
 def _check_replicas(admin: Admin, targets: Targets) -> None:
     """Raise MoveError unless the replicas equal the targets.
 
-    A move also ends if somebody cancels or replaces it (SAFETY.md, rule 51).
+    A move also disappears from the list of reassignments if somebody cancels or replaces it. Its
+    end therefore does not prove that it succeeded (SAFETY.md, rule 51).
     """
     for _ in range(LAST_LOOKS_MAX):
         replicas = _current_replicas(admin, targets)
@@ -83,7 +85,11 @@ def _check_replicas(admin: Admin, targets: Targets) -> None:
 
 
 def _wait_for_moves(admin: Admin, copying: list[Copying], *, explains: bool) -> int:
-    """Show the progress until all moves have ended. Return the number of copied bytes."""
+    """Show the progress until all moves have ended. Return the number of copied bytes.
+
+    If `explains` is true, this also asks the controller why moves are delayed, and prints the
+    reasons.
+    """
     measures = [Measure(move) for move in copying]
     keys = {move.key for move in copying}
     sizes: dict[int, dict[tuple[str, int], int]] = {}

@@ -1,7 +1,9 @@
-"""Plans and throttles moves in the client, for Apache Kafka and below metadata.version 29.
+"""Plans and throttles partition reassignments (*moves*) in the command's own process.
 
-These clusters have no goals, and their moves have no rate. So the command plans with what its user
-may see, and throttles with Kafka's settings (move_throttle.py).
+Normally the command submits a *goal*, such as "drain broker 3", and the controller plans and
+throttles the moves. Apache Kafka cannot do that, and neither can Ottla below `metadata.version` 29.
+For those clusters, the command plans with the topics that its user may describe, and throttles with
+Kafka's settings (move_throttle.py).
 """
 
 from __future__ import annotations
@@ -32,14 +34,18 @@ if TYPE_CHECKING:
 
 
 def check_targets(admin: Admin, targets: Targets) -> None:
-    """Raise ConfigError for what the cluster would refuse after it has begun the other moves."""
+    """Raise ConfigError if a target refers to an unknown partition or an unregistered broker.
+
+    The cluster would reject only that partition's move, and would still start the other moves.
+    """
     topics = admin.describe_topics(sorted({topic for topic, _ in targets}))
     partitions = {
         (topic.name, partition.index): partition
         for topic in topics
         for partition in topic.partitions
     }
-    # Older releases of Kafka do not list brokers that are down.
+    # Older releases of Kafka do not list brokers that are down, so a partition's current replicas
+    # are accepted too.
     known = {broker.broker_id for broker in admin.describe_cluster().brokers}
     for (topic, index), target in sorted(targets.items()):
         if (topic, index) not in partitions:
@@ -58,7 +64,11 @@ def plan_changes(admin: Admin, targets: Targets) -> list[Change]:
 def moves(
     admin: Admin, targets: Targets, copying: Sequence[Copying], rate: int | None
 ) -> Iterator[None]:
-    """Set the throttle and begin the moves. Remove the throttle once the caller has waited."""
+    """Set the throttle and start the moves. Remove the throttle when the `with` block ends
+    normally.
+
+    The caller waits for the moves inside the block.
+    """
     check_targets(admin, targets)
     ongoing = {
         (reassignment.topic, reassignment.index): reassignment.target
@@ -90,7 +100,12 @@ def moves(
 def targets_for_broker(
     admin: Admin, broker_id: int, *, is_drain: bool, dry_run: bool, json_output: bool
 ) -> Targets:
-    """Plan a drain or a fill, and show the plan. The result includes the moves that have begun."""
+    """Plan the drain or fill of a broker, print the plan, and return each partition's target
+    replicas.
+
+    The result includes moves off or onto the broker that are already running. Unless `dry_run` is
+    true, this also sets or clears the broker's drained flag.
+    """
     layout = layout_of(admin)
     check_nothing_is_hidden(admin, layout, [broker_id] if is_drain else layout.live_ids)
     changes = _plan_drain_or_fill(layout, broker_id, is_drain=is_drain)
@@ -128,7 +143,8 @@ def _plan_drain_or_fill(layout: ClusterLayout, broker_id: int, *, is_drain: bool
 def _set_drained(admin: Admin, broker_id: int, *, drained: bool) -> None:
     """Set or clear a broker's drained flag, and only warn if that is refused.
 
-    The moves also work without the flag, as in an older cluster or without AlterConfigs.
+    The flag keeps new replicas off the broker. An older cluster lacks it, and a user without the
+    AlterConfigs permission cannot set it. The moves work in both cases.
     """
     try:
         set_flag(admin, broker_id, DRAINED, is_set=drained)

@@ -1,4 +1,4 @@
-"""Prints the plan and the result of moves."""
+"""Prints the plan and the result of a partition reassignment, as text or as JSON."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def ids_text(ids: Sequence[int]) -> str:
 
 
 def show_plan(changes: Sequence[Change]) -> None:
-    """Print the table, and a sentence with the total."""
+    """Print a table of the planned changes, and a sentence with their total size."""
     if not changes:
         say("Nothing to do: the replicas and leaders are where they should be.")
         return

@@ -1,4 +1,12 @@
-"""`ottla reassign rebalance | plan | apply | status | cancel | give-up`."""
+"""`ottla reassign rebalance | plan | apply | status | cancel | give-up`.
+
+A *move* is the reassignment of one partition. A *goal* is a desired placement, such as "rebalance"
+or "drain broker 3", for which the controller plans and runs the moves by itself. Apache Kafka and
+older Ottla clusters have no goals.
+
+Before a move removes a replica, another replica must prove that it has all committed records. If
+none can, the move is blocked. `give-up` accepts the possible loss, so that the move can end.
+"""
 
 from __future__ import annotations
 
@@ -311,7 +319,7 @@ def status(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -
 
 
 def _show_reassignments(rows: Sequence[tuple[OngoingReassignment, int, int]]) -> None:
-    """Print each reassignment with the bytes that it has copied, and that it copies in all."""
+    """Print a table of reassignments. Each row is (reassignment, copied bytes, total bytes)."""
     print_table(
         ["Topic", "#Partition", "Replicas then", "Adding", "Removing", "#Copied", "#Of"],
         [
@@ -385,7 +393,7 @@ def cancel(
     with common.admin(bootstrap) as admin:
         has_goals = admin.has_goals()
         if idle := set(topics or ()) - {topic for topic, _ in _moving_partitions(admin, topics)}:
-            admin.describe_topics(sorted(idle))  # fails for a mistyped name
+            admin.describe_topics(sorted(idle))  # Raises an error if a topic's name is mistyped.
         if not has_goals:
             goals = []
         elif indexes:
@@ -397,7 +405,8 @@ def cancel(
         ]
         refused = admin.cancel_reassignments(ongoing) if ongoing and execute else {}
         if indexes and goals:
-            # The controller has withdrawn the goals that would undo the cancellation.
+            # While cancelling, the controller has withdrawn each goal that would restart the moves.
+            # Find these goals, in order to report them.
             remaining = _active_goals(admin)
             goals = [goal for goal in goals if goal not in remaining]
         cancelled = [key for key in ongoing if key not in refused]
@@ -431,6 +440,10 @@ def cancel(
 
 
 def _active_goals(admin: Admin) -> list[Goal]:
+    """Return the active goals.
+
+    A dry run of withdrawing all goals lists them, and changes nothing.
+    """
     return admin.withdraw_goals((), validate_only=True)
 
 
@@ -440,9 +453,10 @@ def _moving_partitions(admin: Admin, topics: Sequence[str] | None) -> list[tuple
 
 
 def _fail_if_refused(refused: Mapping[tuple[str, int], ProtocolError]) -> None:
-    """Raise the first refusal of a cancellation, if there is one.
+    """Raise the error of the first partition whose cancellation the cluster refused, if any.
 
-    A move that ends just before its cancellation is refused too, because its replicas have moved.
+    The cluster also refuses to cancel a move that has just finished. That counts as a failure too,
+    because the partition's replicas have moved.
     """
     from ottla.core.health.problems import named
 
@@ -453,6 +467,7 @@ def _fail_if_refused(refused: Mapping[tuple[str, int], ProtocolError]) -> None:
 
 
 def _check_cancelled(admin: Admin, partitions: Sequence[tuple[str, int]]) -> None:
+    """Raise ConfigError if one of the cancelled moves has started again."""
     from ottla.core.health.problems import named
 
     cancelled = set(partitions)

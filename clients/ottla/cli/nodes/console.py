@@ -1,4 +1,4 @@
-"""`ottla console`: finds a broker that serves the console, and opens it in a browser."""
+"""`ottla console`: finds a broker that serves the web console, and opens it in a browser."""
 
 from __future__ import annotations
 
@@ -52,7 +52,8 @@ def console(
             addresses = [
                 http_address_of(admin, broker.broker_id, address)
                 for broker in admin.describe_cluster().brokers
-                # A request to a dead broker that is not fenced yet would wait for its deadline.
+                # Probe the broker first. A dead broker is listed until it is fenced, and an admin
+                # request to it would block until its deadline.
                 if brokers_seen(
                     address := str(Address(broker.host, broker.port)), security=target.security
                 )
@@ -72,7 +73,7 @@ def console(
 def _why_unavailable(address: str) -> str | None:
     """Return why the broker does not serve the console, or None if it does.
 
-    The request uses no proxy, as for /health/ready.
+    The request bypasses any HTTP proxy, like the requests to /health/ready.
     """
     import http.client
 
