@@ -1,4 +1,8 @@
-"""The command `ottla-server`: one node, or all brokers of a machine."""
+"""The command `ottla-server`, which runs one node, or all brokers of a machine (`--brokers N`).
+
+This module parses the arguments, loads the settings, sets up logging and signals, and runs the
+event loop. broker/node/node.py starts and stops the node's components.
+"""
 
 from __future__ import annotations
 
@@ -55,6 +59,7 @@ logger = logging.getLogger(__name__)
 EXIT_FAILED = 1
 EXIT_USAGE = 2
 EXIT_SECONDS_MAX = 3.0
+"""How long the process may linger after a clean stop before it is ended by force."""
 STOP_SECONDS_MAX = 60.0
 """How long a stop may take after the leaderships have moved."""
 _ADD_USER_VARIABLE = "OTTLA_ADD_USER"
@@ -133,10 +138,11 @@ def main(
     """Run the command. Exits with 0 after a clean stop, 1 after a failure, 2 for wrong settings.
 
     The last line of a failure's output begins with ``error: ``. A traceback goes only to the log.
-    If the output is a log in JSON, that line is an event too.
+    If standard error carries the log in JSON, the error is written as a JSON log event instead.
 
-    `first_users` applies without --add-user. `on_serving` receives the node's id once it serves.
-    `beside_node` starts before the node, and ends with it.
+    `first_users` returns the users of a new cluster, and is used if --add-user is not given.
+    `on_serving` receives the node's id once it serves. `beside_node` returns a coroutine that
+    starts before the node and is cancelled when the node stops.
     """
     share_one_heap()
     escape_unencodable_output()
@@ -180,12 +186,14 @@ def main(
             _check_and_print_settings(nodes)
             return
         node = nodes[0]
-        if node.settings.process_log.is_json_output:  # before any check can fail
+        if node.settings.process_log.is_json_output:  # so that errors of the checks are JSON too
             configure_logging("info", "json", node_id=node.settings.node_id)
         if options.brokers is not None:
             node, is_restart, notify = _fork_brokers(nodes, notify)
             options.exit_with_parent = True
-            # A controller that has lost its folder must not initialize a new cluster.
+            # Only the first node may initialize a cluster, and not when it is restarted (unless
+            # auto-join decides that). Otherwise a controller that has lost its folder would create
+            # a new cluster.
             if node is not nodes[0] or (is_restart and not node.settings.addresses.auto_join):
                 options.initialize, options.join, first_users = False, False, None
         settings = _validate_and_configure_logging(node, shares_output=len(nodes) > 1)
@@ -223,7 +231,8 @@ def _is_auto_join_enabled(path: str) -> bool:
 def _exit_immediately(*_: object) -> NoReturn:
     """Exit at once on a SIGTERM that arrives before the loop runs. Nothing is open yet.
 
-    An exception would be lost in a finalizer, and would break a loop that is just starting.
+    Raising SystemExit would not be reliable. Python ignores an exception if the signal interrupts a
+    finalizer, and an exception would leave an event loop that is just starting in a broken state.
     """
     os._exit(0)
 
@@ -263,7 +272,9 @@ def _log_file() -> str:
 def _load_nodes(
     path: str, broker_count: int | None, local_nodes: int
 ) -> list[LoadedSettings[NodeSettings]]:
-    """Return the settings of each node that this command runs. `local_nodes` share the memory."""
+    """Return the settings of each node that this command runs. `local_nodes` is the number of nodes
+    on this machine among which the memory is divided.
+    """
     loaded = load_node_settings(path, dict(os.environ))
     nodes = [loaded] if broker_count is None else derive_broker_settings(loaded, broker_count)
     check_no_broker_is_left_out([node.settings for node in nodes])
@@ -307,7 +318,9 @@ def _fork_brokers(
 
 
 def _unknown_variable_warnings(loaded: LoadedSettings[NodeSettings]) -> list[str]:
-    """Return a sentence for each unknown variable that no warning of `validate` explains."""
+    """Return a warning for each environment variable that matches no setting, unless a warning of
+    `validate` already mentions the variable.
+    """
     explained = {word for remark in loaded.settings.remarks for word in re.findall(r"\w+", remark)}
     explained |= {_ADD_USER_VARIABLE, _PASSWORD_FILE_VARIABLE}
     return [
@@ -379,7 +392,8 @@ def _validate_and_configure_logging(
             files_kept=log.files_kept,
             node_id=settings.node_id,
         )
-        # gRPC's warnings about calls that a stop ends only repeat the node's own messages.
+        # gRPC warns about each call that a shutdown aborts. The node's own messages already report
+        # that.
         logging.getLogger("grpc").setLevel(logging.ERROR)
     except OSError as error:
         raise ConfigError(
@@ -509,8 +523,12 @@ def _on_stop_signal(stop: asyncio.Event, settings: NodeSettings, service: Servic
 
 
 def _force_exit() -> None:
-    """End the process as a crash does, because a disk that hangs would block the stop forever."""
-    _call_later_in_thread(1.0, partial(os._exit, EXIT_FAILED))  # the log may be on that disk
+    """End the process without closing the logs, because the stop has exceeded its time limit.
+
+    A disk that hangs would otherwise block the stop forever.
+    """
+    # Start the timer first, because writing the log line may hang on the same disk.
+    _call_later_in_thread(1.0, partial(os._exit, EXIT_FAILED))
     logger.critical("this node ends without closing its logs: check whether a disk hangs")
 
 

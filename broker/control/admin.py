@@ -95,8 +95,10 @@ class TopicAdmin:
         for name, value in topic.configs.items():
             if (fault := topic_config_fault(name, value)) is not None:
                 # As in the controller, an invalid name is reported before an invalid setting.
-                known = self._cache.state.topic_ids
-                TopicNames([topic.name] if topic.name in known else []).check_new(topic.name)
+                existing_names = self._cache.state.topic_ids
+                TopicNames([topic.name] if topic.name in existing_names else []).check_new(
+                    topic.name
+                )
                 raise ProtocolError(ErrorCode.INVALID_CONFIG, fault)
 
     async def _undelete(
@@ -173,7 +175,7 @@ class TopicAdmin:
         state = self._cache.state
         ids = (topic.topic_id for topic in topics if topic.topic_id in state.topics)
         deleted_names = {topic_id: state.topics[topic_id].name for topic_id in ids}
-        latest = next(reversed(state.deleted_topics), None)
+        last_deleted_id_before = next(reversed(state.deleted_topics), None)
         command = pb.Command(delete_topics=pb.DeleteTopics(topics=topics))
         outcome = await self._execute(command, timeout_ms, changes=True)
         results = list(outcome.result.topics)
@@ -182,7 +184,9 @@ class TopicAdmin:
         # A topic may have been missing from this broker's metadata when the call began. Find such
         # topics among the deletions that the metadata has recorded since then.
         deleted = self._cache.state.deleted_topics.values()
-        for topic in takewhile(lambda topic: topic.topic_id != latest, reversed(deleted)):
+        for topic in takewhile(
+            lambda topic: topic.topic_id != last_deleted_id_before, reversed(deleted)
+        ):
             deleted_names[topic.topic_id] = topic.name
         by_name = {name: topic_id for topic_id, name in deleted_names.items()}
         for position, result in enumerate(results):

@@ -250,8 +250,8 @@ class ControllerClient:
             if end_reason.code is ErrorCode.INVALID_REGISTRATION:
                 raise ConfigError(end_reason.message or str(end_reason))
             self._refusal = problem_of(end_reason)
-            waits = waits_for_id or (end_reason.message or "").endswith(NO_SESSION_SUFFIX)
-            if end_reason.code is not ErrorCode.DUPLICATE_BROKER_REGISTRATION or waits:
+            retries_forever = waits_for_id or (end_reason.message or "").endswith(NO_SESSION_SUFFIX)
+            if end_reason.code is not ErrorCode.DUPLICATE_BROKER_REGISTRATION or retries_forever:
                 duplicate_since_ms = None
             elif duplicate_since_ms is None:
                 duplicate_since_ms = self._clock.now_ms()
@@ -437,12 +437,16 @@ class ControllerClient:
     async def allocate_producer_ids(self) -> tuple[int, int]:
         """Return (first, count) of a block of producer ids that no other broker receives."""
         if self.needs_new_producer_id_range():
-            drawn = producer_ranges.random_range_start(
+            range_start = producer_ranges.random_range_start(
                 self._cache.state.next_producer_id, self._rng
             )
             # A RestoreTopics command without topics only raises the producer id counter.
-            skip = pb.Command(restore_topics=pb.RestoreTopics(next_producer_id=drawn))
-            await self.commands.execute(skip, PRODUCER_IDS_TIMEOUT_MS, wait_for_brokers=False)
+            raise_counter = pb.Command(
+                restore_topics=pb.RestoreTopics(next_producer_id=range_start)
+            )
+            await self.commands.execute(
+                raise_counter, PRODUCER_IDS_TIMEOUT_MS, wait_for_brokers=False
+            )
             self._has_producer_id_range = True
         command = pb.Command(
             allocate_producer_ids=pb.AllocateProducerIds(

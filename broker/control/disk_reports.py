@@ -39,7 +39,7 @@ async def measure_disks(
     overstated.
     """
     report = pb.DiskReport()
-    names_directories = finalized_level(cache.state) >= Level.DIRECTORIES
+    reports_each_directory = finalized_level(cache.state) >= Level.DIRECTORIES
 
     def measure(log: Log) -> None:
         partition = cache.state.partition(log.topic_id, log.partition)
@@ -51,11 +51,13 @@ async def measure_disks(
                 is_in_sync=node_id in partition.isr,
                 is_damaged=bool(log.damage.ranges),
                 needed=needed.get((log.topic_id, log.partition)),
-                directory_number=logs.directories.index(log.directory) if names_directories else 0,
+                directory_number=logs.directories.index(log.directory)
+                if reports_each_directory
+                else 0,
             )
 
     await run_steps(steps_for_each([*logs.logs()], measure, LOGS_PER_STEP))
-    if names_directories:
+    if reports_each_directory:
         file_systems: list[str] = []
         for directory in logs.directories:
             report.disks.append(await _measure_directory(logs, directory, file_systems))

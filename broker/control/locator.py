@@ -133,11 +133,11 @@ class ControllerLocator:
         if self._searching_since is None or now - self._searching_since < SEARCH_WARNING_SECONDS:
             return
         if self._outdated_controller is not None:
-            address, found, known = self._outdated_controller
+            address, found_epoch, seen_epoch = self._outdated_controller
             yield Problem.with_steps(
                 ProblemKind.UNKNOWN_QUORUM,
-                f"the active controller at {address} has epoch {found}, and this broker has seen "
-                f"{known}, so its metadata is new or was restored from an old copy",
+                f"the active controller at {address} has epoch {found_epoch}, and this broker has "
+                f"seen {seen_epoch}, so its metadata is new or was restored from an old copy",
                 *UNKNOWN_QUORUM_STEPS,
             )
         else:

@@ -73,8 +73,11 @@ class LogEndReports:
         cache.subscribe(self._on_delta)
 
     def _on_delta(self, delta: MetadataDelta) -> Steps[None]:
-        is_first, self._has_new_directory = self._has_new_directory, False
-        may_be_missing = is_first and finalized_level(self._cache.state) < Level.DIRECTORY_MARKS
+        is_first_delta_with_new_directory, self._has_new_directory = self._has_new_directory, False
+        may_be_missing = (
+            is_first_delta_with_new_directory
+            and finalized_level(self._cache.state) < Level.DIRECTORY_MARKS
+        )
 
         def track(partition: PartitionMetadata) -> None:
             key = (partition.topic_id, partition.index)

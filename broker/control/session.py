@@ -225,13 +225,15 @@ class ControlSession:
         self, call: SessionCall, group: asyncio.TaskGroup
     ) -> ProtocolError:
         receiver = MetadataReceiver(self._cache)
-        is_long = False
+        expects_large_message = False
         while True:
             began_ms = _now_ms()
             wait_ms = self._delay.timeout_ms(
                 began_ms, self._silence_ms, TIMEOUT_LEASES_MAX * self._silence_ms
             )
-            wait_ms = max(wait_ms, LONG_MESSAGE_MS_MAX if is_long else distance.silence_ms_min())
+            wait_ms = max(
+                wait_ms, LONG_MESSAGE_MS_MAX if expects_large_message else distance.silence_ms_min()
+            )
             try:
                 async with asyncio.timeout(wait_ms / 1000) as waiting:
                     search = group.create_task(self._end_if_replaced(waiting))
@@ -248,7 +250,7 @@ class ControlSession:
             if not isinstance(message, pb.SessionResponse):
                 return _session_lost_error("the controller closed the stream")
             self._delay.note(_now_ms() - began_ms - self._heartbeat_ms, _now_ms())
-            is_long = message.more and not message.records
+            expects_large_message = message.more and not message.records
             if message.error_code:
                 return ProtocolError(ErrorCode(message.error_code), message.message)
             try:

@@ -10,7 +10,7 @@ from storage.process.setting_fields import setting, topic_defaults_of_node, valu
 
 @dataclass(frozen=True, slots=True)
 class ControlSettings:
-    """The settings for a broker's heartbeats, its controlled shutdown and automatic topic creation."""
+    """The settings for heartbeats, controlled shutdown and automatic topic creation."""
 
     controllers: tuple[str, ...] = value_of("controller.quorum.bootstrap.servers")
     """host:port of the controllers' internal listeners."""

@@ -1,7 +1,8 @@
 """`ottla-server --launcher`: imports the server once, and forks the nodes of local clusters.
 
-ottla/tools/local/launcher.py is the other side, and describes the messages. The launcher ends
-when that side has closed all its sockets.
+Forking makes the nodes start faster and share memory. The launcher's client is
+ottla/tools/local/launcher.py, which describes the messages. The launcher exits when the client has
+closed all its sockets.
 
 Forked nodes share everything that importing has created. A module of the server must therefore
 start no thread, open no file and draw no random value while it is imported.
@@ -44,6 +45,10 @@ def fork_nodes() -> list[str]:
 
 
 def prepare_to_fork(*, rare_handlers: bool = True) -> None:
+    """Import the server, and check that this process has no other thread.
+
+    With `rare_handlers`, the handlers of rarely used APIs are imported too.
+    """
     _load_server(rare_handlers=rare_handlers)
     threads = thread_count()
     check(threads == 1, "a process with threads cannot fork", threads=threads)
@@ -65,6 +70,12 @@ def _load_server(*, rare_handlers: bool = True) -> None:
 
 
 class _Launcher:
+    """Forks a node for each request on standard input.
+
+    Each request brings a *report socket*, on which the launcher sends the node's process id and
+    later its exit code.
+    """
+
     def __init__(self) -> None:
         self._requests = socket.socket(fileno=os.dup(0))
         self._report_sockets: dict[int, socket.socket] = {}  # by process id
@@ -128,9 +139,9 @@ class _Launcher:
                 os.close(descriptor)
 
     def _maybe_load_rare_handlers(self, *, is_alone: bool) -> None:
-        """Load the handlers of rare APIs, but only if several nodes share them.
+        """Import the handlers of rarely used APIs, but only if several nodes will share them.
 
-        A single node loads them after its start, as it does without a launcher.
+        A single node imports them after its start, as it does without a launcher.
         """
         if not self._has_rare_handlers and (self._has_forked or not is_alone):
             prepare_to_fork()
@@ -167,4 +178,5 @@ def _become_node(name: str, folder: str, standard_input: int, output: int) -> No
     os.dup2(output, 2)
     os.setsid()
     os.chdir(folder)
-    set_process_name(name)  # all nodes have the launcher's command line
+    # Name the process, because all forked nodes show the launcher's command line.
+    set_process_name(name)

@@ -1,7 +1,9 @@
 """Measures how near a broker is to its CPU limit, and which clients use its time.
 
-The CPU time of the process would mislead. It includes other threads, and it stays low while a quota
-or a busy machine withholds the core. So the time in which the loop waits for a core counts too.
+The limit is one core for the thread of the event loop, so this module measures that thread. The CPU
+time of the process would mislead: it includes other threads, and it stays low while a cgroup quota
+or a busy machine withholds the core. The load therefore also includes the time for which the thread
+waits for a core.
 """
 
 from __future__ import annotations
@@ -42,10 +44,14 @@ class CpuSample:
 
     now: float
     running: float
+    """The CPU time of the event loop's thread."""
     waiting: float | None = None
+    """The time for which that thread was ready to run, but had no core."""
     container: float | None = None
+    """The CPU time used by the cgroup with the lowest CPU quota."""
     quota_cores: float | None = None
     lag: float = 0.0
+    """The sum of the event loop's measured delays. `lag_count` is the number of measurements."""
     lag_count: int = 0
 
 
@@ -75,7 +81,10 @@ class CpuReader:
 
 
 class LoadWatch:
-    """Keeps the periods of the last minute. A report also includes the current period."""
+    """Measures the broker's load in periods of `PERIOD_SECONDS`.
+
+    A report covers the periods of the last minute and the current period.
+    """
 
     def __init__(self, read: Callable[[], CpuSample], times: ClientTimes) -> None:
         self._read, self._times = read, times

@@ -16,7 +16,10 @@ FLUSH_SECONDS_MAX: Final = 2.0
 
 @contextlib.contextmanager
 def logging_in_thread() -> Iterator[None]:
-    """Put a queue before the handlers of the root logger, and empty it at the end."""
+    """Route the root logger's events through a queue to a writer thread, until the block ends.
+
+    At the end, wait up to `FLUSH_SECONDS_MAX` for the queued events to be written.
+    """
     root = logging.getLogger()
     handlers = root.handlers
     queued = _QueueHandler(handlers)
@@ -28,7 +31,8 @@ def logging_in_thread() -> Iterator[None]:
     finally:
         queued.events.put(None)
         writer.join(FLUSH_SECONDS_MAX)
-        if not writer.is_alive():  # else the next event would block
+        # If the writer is stuck, keep the queue. Logging directly to its handlers would block.
+        if not writer.is_alive():
             root.handlers = handlers
 
 
@@ -44,7 +48,8 @@ class _QueueHandler(logging.Handler):
             self._dropped += 1
             return
         try:
-            record.msg, record.args = record.getMessage(), None  # the arguments may change
+            # Format the message here, because the arguments may change before the writer runs.
+            record.msg, record.args = record.getMessage(), None
         except Exception:
             self.handleError(record)
         else:

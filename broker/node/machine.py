@@ -1,7 +1,8 @@
 """Derives the settings of several brokers on one machine (`ottla-server --brokers N`).
 
-The first broker is that node itself, so a node can get more brokers and keep its data. The settings
-of another broker depend only on its number, and not on how many there are:
+The first broker is the node that the settings file describes, so an operator can add brokers to a
+node and keep its data. Each further broker's settings are derived from that node's. They depend
+only on the broker's position, and not on N:
 
     node.id                    plus 1,000 for each broker before it
     every port                 plus 1 for each broker before it
@@ -35,7 +36,10 @@ ID_STEP: Final = 1_000
 _LISTENER_SETTINGS: Final = ("listeners", "advertised.listeners")
 _ADDRESS_SETTINGS: Final = ("internal.listener", "advertised.internal.listener", "http.listener")
 _BROKER_FOLDER_PATTERN: Final = re.compile(r"node\.([0-9]+)")
-"""The name of a further broker's folder. It has no hyphen, because node-1001 names a partition."""
+"""The name of a further broker's folder.
+
+It has a dot, because node-1001 would be taken for partition 1001 of a topic "node".
+"""
 
 
 def derive_broker_settings(
@@ -63,7 +67,8 @@ def _settings_of_broker(
     node_id = node.settings.node_id + ID_STEP * number
     overrides: dict[str, Any] = {}
     if not base_values["broker.rack"]:
-        # The host name is unsuitable: a container changes it, and machines may share it.
+        # Brokers of one machine share a rack. It is not named after the host, because a container's
+        # host name changes, and several machines may have the same one.
         overrides["broker.rack"] = f"machine-{node.settings.node_id}"
     if number:
         overrides["node.id"] = node_id
@@ -83,7 +88,9 @@ def _settings_of_broker(
                 base_values[name] if stem.startswith("/dev/") else f"{stem}.{node_id}{suffix}"
             )
     settings = with_values(node.settings, overrides)
-    if number:  # the first node reads the controller's settings, or warns about them
+    # Further brokers ignore the controller's settings. The first node uses them or warns about
+    # them.
+    if number:
         settings = with_values(settings, {"settings.shared": True})
     if number == 1 and node.settings.node_id >= ID_STEP:
         remark = (

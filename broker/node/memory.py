@@ -1,12 +1,14 @@
 """Measures the memory of a node and its child processes, and keeps it below the limit.
 
-    free memory            the node
-    any                    lets requests and responses take a quarter of it each
-    below the reserve      is *short*: it empties caches, and what can wait does not grow
-    below half of that     closes the connections that hold most, and ends a large child process
+The *reserve* is a sixth of the limit, and at most `RESERVE_BYTES_MAX`.
 
-Replication, the quorum and small requests are never held back. The node starts each of its child
-processes again when it needs it, and none of them has state that could be lost.
+    free memory              what the node does
+    any amount               lets buffered requests, and responses, each use a quarter of it
+    below the reserve        memory is *short*: empties caches, and delays work that can wait
+    below half the reserve   closes the connections that use most, and kills a large child process
+
+Replication, the controller quorum and small requests are never delayed. Killing a child process is
+safe: none has state that could be lost, and the node starts it again when it is needed.
 """
 
 from __future__ import annotations
@@ -44,21 +46,25 @@ RESERVE_BYTES_MAX: Final = 256 * MIB
 FREE_CACHES_INTERVAL_MS: Final = 2_000
 TRIM_INTERVAL_MS: Final = 10_000
 TRIM_BYTES: Final = 4 * MIB
-"""Freed memory is returned to the system if the process has grown by this much."""
+"""The node *trims*, that is, returns freed memory to the operating system, if the process has grown
+by this much since the last trim.
+"""
 FULL_GC_INTERVAL_MS: Final = 60_000
 """The interval between full garbage collections.
 
-Python starts one by the number of new objects, which takes hours in a quiet node. But a closed TLS
-connection is a reference cycle with few objects and half a MiB of buffers.
+Python starts a full collection only after enough new objects, which takes hours in a quiet node.
+But a closed TLS connection is a reference cycle with few objects and half a MiB of buffers.
 """
 FULL_GC_TIME_DIVISOR: Final = 500
-"""Full collections stop the node for at most its time divided by this number, or ten times as long
-while memory is short.
-"""
+"""Limits full collections to 1/500 of the node's running time, or 1/50 while memory is short."""
 
 
 class Clients(Protocol):
-    """The methods of broker.api.network.listener.Server that the memory watch calls."""
+    """The methods of broker.api.network.listener.Server that the memory watch calls.
+
+    `fit_to_memory` adapts the buffer limits to the free memory. `shed` closes connections to free
+    about `wanted_bytes`, and returns how many bytes they held.
+    """
 
     def fit_to_memory(self) -> None: ...
     async def shed(self, wanted_bytes: int) -> int: ...
@@ -100,7 +106,8 @@ class MemoryWatch:
                 )
                 if checking is None or checking.done():
                     checking = tasks.create_task(self.check())
-                # A check takes several loop turns, which are long when many clients are busy.
+                # The last check is still running, so only measure. A check needs several iterations
+                # of the event loop, which are slow when many clients are busy.
                 else:
                     self._measure()
 
@@ -197,7 +204,8 @@ class MemoryWatch:
             return
         shed_bytes = 0 if self.clients is None else await self.clients.shed(wanted_bytes)
         if shed_bytes:
-            await asyncio.sleep(0)  # the connections free their buffers in the next turn
+            # Let the closed connections free their buffers in the next loop iteration.
+            await asyncio.sleep(0)
             await self._trim()
         if shed_bytes < wanted_bytes // 2:
             self._kill_largest_child_above(wanted_bytes // 4)
@@ -205,9 +213,11 @@ class MemoryWatch:
     def _kill_largest_child_above(self, size_bytes: int) -> bool:
         """Kill the largest child process if it exceeds `size_bytes`, and return whether it did.
 
-        Kubernetes lets the kernel kill all processes of a container, so the node acts first.
+        Under Kubernetes, the kernel kills all processes of a container that runs out of memory.
+        Killing one child early saves the node.
         """
-        children = _child_pids()  # an id of the last listing may belong to another process by now
+        # List the children again, because an earlier process id may have been reused.
+        children = _child_pids()
         size, pid = max(
             ((memory_use.process_bytes(child), child) for child in children), default=(0, 0)
         )

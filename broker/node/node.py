@@ -1,4 +1,8 @@
-"""Starts and stops the components of one node, in the right order."""
+"""Starts and stops the components of one node, in the right order.
+
+A *node* is one process with the role of a broker, a controller, or both (roles/). "Rule N" refers
+to tests/SAFETY.md.
+"""
 
 from __future__ import annotations
 
@@ -36,10 +40,10 @@ _SERVER_GRACE_SECONDS = 0.2
 class Node:
     """One node. It starts its components in order, and stops them in reverse.
 
-    At the start, the HTTP listener serves first. Then the folders and the journal are opened, the
-    internal listener serves, and a controller joins the quorum. A broker registers as a new
-    incarnation (rule 1), marks its folders as running and opens its replicas. It opens its client
-    listeners only after it is unfenced.
+    At the start, the HTTP listener serves first. Then the log directories and the Raft log are
+    opened, the internal listener serves, and a controller joins the quorum. A broker registers
+    under a new incarnation id (rule 1), records in its log directories that they are in use, and
+    opens its replicas. It opens its client listeners only after it is unfenced.
 
     At SIGTERM, leaders move to other brokers and client connections drain. Then the logs are
     flushed and marked as cleanly stopped, and a controller leaves the quorum. Each step has a time
@@ -80,7 +84,8 @@ class Node:
     async def run(
         self, stop: asyncio.Event, beside: Sequence[Coroutine[Any, Any, None]] = ()
     ) -> None:
-        """Serve until `stop` is set. The coroutines in `beside` end with the node.
+        """Serve until `stop` is set. The coroutines in `beside` run meanwhile, and are cancelled
+        when the node stops.
 
         Raises a ConfigError of one sentence if the node cannot serve as it is configured. Any other
         failure of a component also ends the node.
@@ -99,7 +104,7 @@ class Node:
             raise _first_config_error(config_errors) from None
 
     async def report(self, service: ServiceState) -> None:
-        """Keep the service manager informed until cancelled."""
+        """Report the node's status to the service manager (systemd) until cancelled."""
         readiness = self._parts.readiness
         while True:
             waits = not self._parts.has_controller()
@@ -114,7 +119,8 @@ class Node:
 
     async def _serve(self, group: asyncio.TaskGroup, stop: asyncio.Event) -> None:
         parts, settings = self._parts, self._parts.settings
-        if self._controller is not None:  # before the record logs are touched
+        # Check first, so that a refused start leaves the partitions' logs untouched.
+        if self._controller is not None:
             self._controller.check_folder()
         internal = GrpcServer(
             message_bytes_max=INTERNAL_MESSAGE_BYTES_MAX,

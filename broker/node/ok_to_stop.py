@@ -1,14 +1,17 @@
-"""The route `/health/ok-to-stop`: whether a hook should let this node stop now.
+"""The route `/health/ok-to-stop`: whether this node can stop without harm to the cluster.
+
+A script asks the route before it stops the node, for example a preStop hook of Kubernetes.
 
     200 {"status": "ok to stop", "replicas": 12, "warnings": ["…", …]}
     503 {"status": "wait", "replicas": 12, "warnings": […], "reasons": ["…", …]}
 
-`warnings` are obstacles that waiting does not remove. `replicas` is the number of replicas that
-this broker should have. It is null on a controller, and while the metadata may be outdated. The
-route needs no credentials, so it names no topic, and does its work at most twice a second.
+`reasons` are obstacles that go away by waiting. `warnings` are obstacles that waiting does not
+remove, so they do not cause a 503. `replicas` is the number of replicas that this broker should
+have. It is null on a controller, and while the metadata may be outdated. The route needs no
+credentials, so it reveals no topic name, and computes its response at most twice a second.
 
-The brokers of a machine stop together. A hook therefore asks each of them, and none of them relies
-on the others.
+The brokers of a machine stop together. A script therefore asks each of them, and each broker
+assumes that the others on its machine stop too.
 """
 
 from __future__ import annotations
@@ -33,10 +36,13 @@ class OkToStop:
 
     def __init__(self, node_id: int, readiness: Readiness) -> None:
         self.metadata: Callable[[], ClusterState | None] | None = None
-        """Returns None while no controller keeps the broker's metadata up to date."""
+        """Returns the broker's metadata, or None while no controller keeps it up to date.
+
+        The attribute itself is None if the node is no broker.
+        """
         self.voters: Callable[[], Awaitable[Sequence[VoterState]]] | None = None
         self.controller_count = 0
-        """The number of controllers that the settings of this controller name."""
+        """The number of controllers in this node's settings, or 0 if the node is no controller."""
         self._node_id = node_id
         self._readiness = readiness
         self._lock = asyncio.Lock()
@@ -44,7 +50,10 @@ class OkToStop:
         """When the last decision began, and its response."""
 
     async def respond(self, _: HttpRequest) -> HttpResponse:
-        """Respond with a decision that began after the request arrived. Requests may share it."""
+        """Respond with a result whose computation began after the request arrived.
+
+        Requests that wait at the same time share one result.
+        """
         now = asyncio.get_running_loop().time
         arrived = now()
         async with self._lock:

@@ -1,4 +1,7 @@
-"""Sends stray output to the log, because a log collector may expect only JSON."""
+"""Redirects uncaught exceptions and gRPC's output from standard error to the process log.
+
+If the log's format is JSON, a log collector may fail on any line that is not JSON.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,11 @@ _LINE_BYTES_MAX: Final = 16 * 1024
 
 
 def seems_to_want_json(path: str) -> bool:
-    """Whether settings that cannot be loaded ask for JSON on standard error."""
+    """Guess whether the settings ask for a JSON log on standard error.
+
+    The function searches the text of the file, so that it also works if the settings cannot be
+    loaded.
+    """
     text = ""
     with contextlib.suppress(ConfigError):
         text = read_text_file(path) if path else ""
@@ -49,14 +56,17 @@ def log_uncaught_exceptions() -> None:
 def log_grpc_output() -> None:
     """Log the lines that gRPC's C++ code writes to descriptor 2, if GRPC_VERBOSITY turns them on.
 
-    Otherwise the descriptor is left unchanged, because a pipe loses the last output of a crash.
+    Otherwise the descriptor is left unchanged, because output that is still in the pipe is lost
+    when the process crashes.
     """
     handler = logging.getLogger().handlers[0]
     is_silent = os.environ.get("GRPC_VERBOSITY", "NONE").upper() == "NONE"
     if is_silent or not isinstance(handler, logging.StreamHandler):
         return
     reading, writing = os.pipe()
-    os.set_blocking(writing, False)  # a writer may hold the lock that the reader needs to run
+    # A write to a full pipe must not block. The writer may hold a lock that the reading thread
+    # needs, which would be a deadlock.
+    os.set_blocking(writing, False)
 
     def copy() -> None:
         with open(reading, "rb") as pipe:

@@ -1,7 +1,8 @@
 """Handles SIGHUP: opens the log file again, and reloads the settings.
 
-Every thread blocks the signal from the start of the process, and one thread waits for it. So it
-cannot end a node that starts or stops, and a signal during the start is not lost.
+Every thread blocks the signal from the start of the process, and one thread waits for it. SIGHUP's
+default action, which kills the process, therefore never applies, even while the node starts or
+stops. A signal that arrives during the start stays pending and is handled later.
 """
 
 from __future__ import annotations
@@ -60,10 +61,12 @@ def watch_sighup() -> asyncio.Event:
 
 
 def reload_settings(running: NodeSettings, read: Callable[[], NodeSettings]) -> NodeSettings | None:
-    """Return the settings with which the node continues, and log the outcome. Blocks.
+    """Return the settings with which the node continues, and log the outcome.
 
-    Returns None if the new settings cannot be used. The log has only names, because values may be
-    secret.
+    This call blocks on disk I/O.
+
+    Returns None if the new settings cannot be used. Only the names of changed settings are logged,
+    because values may be secret.
     """
     try:
         new_settings = read()

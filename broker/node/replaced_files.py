@@ -1,4 +1,7 @@
-"""Reports that an installation has replaced the files of this running node."""
+"""Reports a problem if Ottla's installed files change while this node runs, as in an upgrade.
+
+The node keeps running the old program, so the operator should restart it.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +17,16 @@ from ottla.core.system.installed_files import InstalledFiles
 
 CHECK_SECONDS: Final = 5.0
 CHECKS_PER_FULL_CHECK: Final = 60
-"""Every sixtieth check covers all files, which takes about 6 ms of CPU. It notices `git pull`."""
+"""Every sixtieth check covers all files, which takes about 6 ms of CPU. This full check also
+notices changes of single files, such as those of `git pull`.
+"""
 
 
 class ReplacedFiles:
-    """Compares the installed files with those of the start. The problem ends if they return."""
+    """Compares the installed files with their state when the node started.
+
+    The problem is no longer reported once the original files are back.
+    """
 
     def __init__(self, files: InstalledFiles, node_id: int) -> None:
         self._files = files
@@ -31,7 +39,10 @@ class ReplacedFiles:
             await asyncio.to_thread(self.check, is_thorough=count % CHECKS_PER_FULL_CHECK == 0)
 
     def check(self, *, is_thorough: bool) -> None:
-        """Update the problem. Blocks while it reads the disk."""
+        """Look for a replaced file, and remember it for `problems`.
+
+        This call blocks on disk I/O.
+        """
         with contextlib.suppress(OSError):
             self._replaced = self._files.first_replaced(
                 is_thorough=is_thorough or self._replaced is not None

@@ -1,4 +1,6 @@
-"""Forks the brokers of a machine (machine.py), starts them again, and stops them.
+"""Forks the brokers of a machine (machine.py), restarts them, and stops them.
+
+This is the parent process of `ottla-server --brokers N`. It reacts to events as follows:
 
     SIGTERM, SIGINT                    all brokers stop; exit code 0 if each stopped cleanly, else 1
     SIGHUP                             all brokers reload
@@ -31,7 +33,8 @@ from ottla.core.system.operating_system import set_process_name
 logger = logging.getLogger(__name__)
 
 STARTUP_WINDOW_SECONDS: Final = 60
-"""A failure within this time after its start means that a broker cannot start."""
+"""If a broker fails within this time after its start, the supervisor assumes that it cannot start.
+"""
 RESTART_DELAY_SECONDS: Final = 1
 _SEND_ATTEMPTS: Final = 10
 _SIGNALS: Final = (
@@ -84,8 +87,10 @@ class Supervisor:
         self._has_reloaded = False
 
     def run(self) -> ForkedBroker | AllBrokersStopped:
-        """Supervise the brokers. Returns Forked in a broker's process, and Stopped in
-        this process."""
+        """Supervise the brokers.
+
+        Returns `ForkedBroker` in each forked process, and `AllBrokersStopped` in the supervisor.
+        """
         signal.signal(signal.SIGCHLD, lambda *_: None)  # macOS discards it without a handler
         signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
         received = signal.SIGALRM
@@ -158,7 +163,8 @@ class Supervisor:
                 report = partial(self._report, broker.node_id)
                 return broker if self._notify is None else replace(broker, notify=report)
             self._running[pid] = (broker.node_id, time.monotonic())
-            if self._has_reloaded:  # it begins with the settings of the first start
+            # A forked broker inherits the supervisor's original settings, so make it reload them.
+            if self._has_reloaded:
                 os.kill(pid, signal.SIGHUP)
             logger.info("broker %d is process %d", broker.node_id, pid)
         return None
@@ -177,7 +183,8 @@ class Supervisor:
     def _reap(self) -> None:
         """Collect the exit codes of ended children, and ignore those that are not brokers.
 
-        The first process of a container also inherits the children of a killed broker.
+        In a container the supervisor may be process 1, which inherits the children of a killed
+        broker.
         """
         with contextlib.suppress(ChildProcessError):
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:

@@ -5,8 +5,8 @@
     STATUS                what it does, or its first problem
     RELOADING, STOPPING   at SIGHUP and SIGTERM
 
-READY cannot depend on other machines: an operator starts them one after the other, and the start of
-the first would never return.
+READY must not depend on other machines. An operator may start the nodes one after the other, and
+`systemctl start` on the first machine would then wait forever for a quorum.
 """
 
 from __future__ import annotations
@@ -24,7 +24,9 @@ STOPPING: Final = "STOPPING=1"
 CONTROLLER_WAIT_SECONDS: Final = 5.0
 EXTEND_SECONDS: Final = 90.0
 START_SECONDS_MAX: Final = 6 * 3600.0
-"""After this time, a start counts as hung, and the manager's time-out applies."""
+"""After this time, the node stops extending its start timeout, so that systemd ends a start that
+hangs.
+"""
 _EXTEND_PAUSE_SECONDS: Final = 10.0
 _STATUS_CHARACTERS_MAX: Final = 600
 
@@ -62,7 +64,10 @@ def extend_timeout_message(seconds: float) -> str:
 
 
 class ServiceState:
-    """Decides what to send. Times are monotonic seconds. `update` repeats a message that failed."""
+    """Decides which messages to send to the service manager.
+
+    Times are monotonic seconds. If a message could not be sent, the next `update` sends it again.
+    """
 
     def __init__(self, notify: Notify, now: float) -> None:
         self._notify = notify

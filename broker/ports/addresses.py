@@ -22,7 +22,8 @@ SECURITY_PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 _LISTENER_NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9_]+")
 _PORT_PATTERN: Final = re.compile(r"[+-]?[0-9]+")
 _PLACEHOLDER: Final = re.compile(
-    r"\$\{|\$\(|\$[A-Za-z_]|\{\{|<[^>]*>|%[A-Za-z_]+%"  # of shells, Kubernetes, Helm, people
+    # As left by shells, Kubernetes, Helm or people.
+    r"\$\{|\$\(|\$[A-Za-z_]|\{\{|<[^>]*>|%[A-Za-z_]+%"
 )
 _HOST_LENGTH_MAX: Final = 253
 _LABEL_LENGTH_MAX: Final = 63

@@ -10,14 +10,15 @@ ProtocolT = TypeVar("ProtocolT", bound=asyncio.BaseProtocol)
 
 
 class PendingConnection(asyncio.Protocol, Generic[ProtocolT]):
-    """The first protocol of a transport. It makes the real one when the connection is ready.
+    """A temporary protocol that creates the real one when the connection is ready.
 
         with PendingConnection(make_protocol) as pending:
             await loop.create_connection(lambda: pending, host, port)
 
     If such a call is cancelled after `connection_made`, uvloop closes a plain socket without
     calling `connection_lost`. The protocol would keep its timers and its place in the connection
-    limits. The block therefore makes that call, exactly once on every kind of event loop.
+    limits. Leaving the `with` block therefore calls `connection_lost` if the loop has not, so the
+    protocol gets exactly one such call on every kind of event loop.
     """
 
     protocol: ProtocolT
@@ -40,7 +41,8 @@ class PendingConnection(asyncio.Protocol, Generic[ProtocolT]):
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
         if error_type is not asyncio.CancelledError or not self._has_plain_transport:
             return
-        # A transport forgets its protocol when it has reported the loss.
+        # A transport drops its protocol after calling `connection_lost`. If it still has the
+        # protocol, that call has not happened.
         if self.transport.get_protocol() is self.protocol:
             self.transport.set_protocol(asyncio.Protocol())
             self.protocol.connection_lost(None)

@@ -1,4 +1,6 @@
-"""Two ways to divide a limit, so that one client cannot lock the others out. Pure.
+"""Two ways to divide a limit, so that one client cannot lock the others out.
+
+An *owner* is a client's user or, without a login, its address. This module does no I/O.
 
 `ItemsByOwner` is for things that can be taken away, such as connections and sessions.
 `FairShareBudget` is for things that their owner has to return, such as threads and bytes. With
@@ -13,8 +15,9 @@ from typing import Final, Generic, TypeVar
 T = TypeVar("T")
 
 TOLERATED_SURPLUS: Final = 2
-"""An owner that has at most this many more items than a newcomer loses none. Otherwise, owners with
-equal needs would displace each other in turns.
+"""An item is evicted for a newcomer only if its owner has more than this many items above the
+newcomer's count. Without this margin, owners with equal needs would keep evicting each other's
+items.
 """
 
 
@@ -65,7 +68,9 @@ class ItemsByOwner(Generic[T]):
         return self._items[next(iter(self._by_count[self._count_max]))].keys()
 
     def displaced_by(self, owner: str) -> T | None:
-        """Return the item to evict for a new item of `owner`, or None if `owner` has its share."""
+        """Return the item to evict so that `owner` can add one: the oldest item of the largest
+        owner. Returns None if `owner` already has about as many items as the largest owner.
+        """
         if self._count_max <= len(self._items.get(owner, ())) + TOLERATED_SURPLUS:
             return None
         return next(iter(self.items_of_largest_owner()))
@@ -85,9 +90,9 @@ class FairShareBudget:
     """Shares a resource among owners. One owner may use at most twice the amount that is still
     free.
 
-    One owner can use `limit` (inclusive), and all together 1.5 times `limit`. No owner is refused
-    while the total stays within `limit`. Network switches share their buffers by the same rule
-    (Choudhury and Hahne, dynamic thresholds).
+    The capacity is 1.5 times `limit`. A single owner can therefore use `limit` (inclusive), which
+    leaves room for others. No owner is refused while the total stays within `limit`. Network
+    switches share their buffers by the same rule (Choudhury and Hahne, dynamic thresholds).
     """
 
     def __init__(self, limit: int) -> None:
@@ -102,9 +107,7 @@ class FairShareBudget:
         return self.amount_of(owner) + amount <= 3 * self.limit - 2 * (self.total + amount)
 
     def add(self, owner: str, amount: int = 1) -> None:
-        """Add `amount` to the owner's use, whether it is allowed or not. A negative amount
-        releases.
-        """
+        """Add `amount` to the owner's use without checking `allows`. A negative amount releases."""
         self.total += amount
         if left := self._amounts.pop(owner, 0) + amount:
             self._amounts[owner] = left

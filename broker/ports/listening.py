@@ -16,11 +16,11 @@ ACCEPTS_PER_TURN_MAX: Final = 32
 
 
 class BacklogAcceptor:
-    """Accepts the connections that wait at a listening socket, many in one turn of the event loop.
+    """Accepts the connections that wait at a listening socket, many per event loop iteration.
 
-    uvloop's `sock_accept` takes two turns for each connection. If turns are long because the node
-    is overloaded, callers give up and connect again faster than that. The node then accepts only
-    abandoned connections, and stays unreachable.
+    uvloop's `sock_accept` takes two iterations (turns) for each connection. On an overloaded node,
+    iterations are slow, and callers time out and reconnect faster than the node accepts them. The
+    node then accepts only abandoned connections, and stays unreachable.
 
     `listening` must be a non-blocking socket.
     """
@@ -66,7 +66,8 @@ async def hosts_to_bind(host: str) -> str | list[str] | None:
 async def hosts_of_listener(host: str, port: int, *, ipv6_loopback: bool) -> str | list[str] | None:
     """Return `hosts_to_bind`. With `ipv6_loopback`, add ::1 to 127.0.0.1 if `port` is free there.
 
-    Port 0 stays on one address, because the system would choose another port for each.
+    If `port` is 0, ::1 is not added, because the system would choose a different port for each
+    address.
     """
     if not ipv6_loopback or host != "127.0.0.1" or not port:
         return await hosts_to_bind(host)

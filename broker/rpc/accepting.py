@@ -1,4 +1,7 @@
-"""Accepts the connections of the internal listener, so that an unverified caller costs little."""
+"""Accepts the connections of the internal listener, the port on which nodes call each other.
+
+A caller that has not finished its TLS handshake can occupy only a little memory, for a short time.
+"""
 
 from __future__ import annotations
 
@@ -46,10 +49,11 @@ _TLS_ERROR_TEXTS: Final = {
 class Acceptor:
     """Accepts connections, and runs their TLS handshakes.
 
-    With TLS, a caller has proved nothing until its handshake ends. Until then it has a socket and
-    the state of OpenSSL, and no connection object. Both the number and the duration of unfinished
-    handshakes are limited. When too many are unfinished, the address with the most of them loses
-    its oldest one. A stranger therefore cannot keep other machines out.
+    With TLS, a caller is unauthenticated until its handshake ends. Until then the node keeps only
+    its socket and OpenSSL's state, and creates no `Http2Connection`. Both the number and the
+    duration of unfinished handshakes are limited. When too many are unfinished, the address with
+    the most of them loses its oldest one. A host that floods the port therefore cannot keep other
+    machines out.
 
     `make_protocol` is called with the caller's host when a connection is ready: with TLS, after the
     handshake.
@@ -113,7 +117,9 @@ class Acceptor:
                 self._pending_handshakes[task] = str(name[0])
                 task.add_done_callback(lambda ended: self._pending_handshakes.pop(ended, None))
                 if len(self._pending_handshakes) >= HANDSHAKES_MAX:
-                    await asyncio.sleep(0)  # a task must begin before it is cancelled
+                    # Let the new task start. If it were cancelled before that, its socket would
+                    # stay open.
+                    await asyncio.sleep(0)
 
     def _cancel_oldest_handshake(self) -> None:
         (busiest, _), *_ = Counter(self._pending_handshakes.values()).most_common(1)

@@ -15,7 +15,7 @@ from controller.channels import RetiredChannels, open_channel
 from controller.metadata.state import BrokerRegistration, ClusterState
 
 CHANNEL_AGE_SECONDS_MIN: Final = 1.0
-"""A channel that cannot connect is kept for this long, with its own pauses between attempts."""
+"""A channel that cannot connect is not replaced before this age. It retries by itself meanwhile."""
 
 
 class StateSource(Protocol):
@@ -37,12 +37,12 @@ class InternalChannels:
     """Opens channels on demand, and reuses them.
 
     Each registration of a broker has one channel, which is opened on first use. If a broker
-    registers again, it gets a new channel: the old one may wait before it looks up the broker's
-    name again, or it may try the old address. For the same reason, a channel that cannot connect is
-    replaced, at most once per second. New credentials also need a new channel, because a channel
-    keeps its own.
+    registers again, it gets a new channel: the old one may be in a long backoff before its next DNS
+    lookup, or may keep trying the old address. For the same reason, a channel that cannot connect
+    is replaced, at most once per second. New credentials also need a new channel, because a
+    channel's credentials cannot be changed.
 
-    `credentials` returns those of new channels; None means plaintext.
+    `credentials` returns the credentials for new channels; None means plaintext.
     """
 
     def __init__(

@@ -1,14 +1,18 @@
-"""One HTTP/2 connection on the event loop; it serves either end.
+"""One HTTP/2 connection between nodes, on the event loop. Both the client and the server use it.
 
-h2 handles what is rare: settings, headers, pings and the states of streams. It never sees DATA and
-WINDOW_UPDATE, because every message needs these frames, and they are the cost of replication. It
-also sees no frames of unknown types, and no GOAWAY without an error, after which it would refuse
-the frames of the calls that continue. A `FrameReader` divides the received bytes into frames.
+The connection carries gRPC *calls*, each on one HTTP/2 stream. The *calling end* is the client, and
+the *listening end* is the server. A `FrameReader` divides the received bytes into frames.
 
-On a slow line, a message can be in transit for longer than any time-out. The connection reports its
-progress to the streams (`Http2Stream.on_transit`). The listening end also reports it to the caller,
-with a *receipt*: a ping that has the payload `_RECEIPT_PING_PAYLOAD`. Other frames are no progress,
-because a proxy sends them also for a node that is dead.
+The library h2 handles the rare frames: settings, headers, pings and the states of streams. This
+module handles DATA and WINDOW_UPDATE itself, because every message needs them and they dominate the
+cost of replication. Frames of unknown types are dropped. A GOAWAY without an error is also kept
+from h2, which would afterwards reject the frames of the calls that are still running.
+
+On a slow network link, one large message can take longer to arrive than any timeout. While its
+bytes arrive, the connection therefore reports progress to the streams (`Http2Stream.on_transit`).
+The listening end also reports the progress to the sender, with a *receipt*: a ping that has the
+payload `_RECEIPT_PING_PAYLOAD`. Other frames do not count as progress, because a proxy sends them
+even if the node behind it is dead.
 """
 
 from __future__ import annotations
@@ -51,7 +55,7 @@ logger = logging.getLogger(__name__)
 
 _PART_BYTES_MIN: Final = 4 * 1024
 """A message's parts are joined if their average size is below this. With TLS, each part takes at
-least one TLS record.
+least one TLS record, so many small parts would be expensive.
 """
 _WINDOW_UPDATE_FRAME: Final = Struct(">HBBBII")
 _GOAWAY_FIELDS: Final = Struct(">II")
@@ -61,7 +65,8 @@ debugging may follow.
 _RECEIPT_PING_PAYLOAD: Final = b"arriving"
 _NO_MORE_CALLS: Final = "the peer accepts no more calls on this connection"
 
-_DATA_FRAME_BYTES_MAX: Final = (1 << 24) - 1  # HTTP/2's limit; a frame needs no memory of its own
+# HTTP/2's limit. Large frames are harmless, because a frame is never buffered as a whole.
+_DATA_FRAME_BYTES_MAX: Final = (1 << 24) - 1
 _WINDOW_BYTES_MAX: Final = (1 << 31) - 1
 _INITIAL_WINDOW_BYTES: Final = 65_535
 _HEADER_LIST_BYTES_MAX: Final = 16 * 1024
@@ -72,7 +77,10 @@ STREAMS_MAX: Final = 100
 """The most concurrent calls of one peer."""
 _WRITE_BUFFER_BYTES: Final = 1024 * 1024
 _SETTINGS_SECONDS_MAX: Final = 10.0
-"""How long a new connection may take to send its settings. A stranger may never send any."""
+"""How long a new connection may take to send its SETTINGS frame.
+
+A client that is not a node may never send one.
+"""
 _IDLE_SECONDS_MAX: Final = 600.0
 """How long the listening end keeps a connection without calls. The caller can connect again."""
 
@@ -181,7 +189,8 @@ class Http2Connection(asyncio.BufferedProtocol):
     def ping(self, stream: Http2Stream, on_pong: Callable[[], None]) -> None:
         """Send a ping, and call `on_pong` when the next response to a ping arrives.
 
-        Each call has its own `on_pong`, because a proxy joins the calls of several nodes.
+        The callback is stored per stream, because a proxy may put the calls of several nodes on one
+        connection.
         """
         stream.on_pong = on_pong
         self._ping()
@@ -225,6 +234,10 @@ class Http2Connection(asyncio.BufferedProtocol):
             self._transport.writelines((head, data))
 
     def grant(self, stream_id: int, count: int) -> None:
+        """Send a WINDOW_UPDATE that lets the peer send `count` more bytes.
+
+        Stream 0 is the connection.
+        """
         if stream_id == 0 or stream_id in self.streams:
             self._write(_WINDOW_UPDATE_FRAME.pack(0, 4, WINDOW_UPDATE, 0, stream_id, count))
         self.maybe_extend_window()
@@ -261,8 +274,8 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._h2.decoder.max_header_list_size = _HEADER_LIST_BYTES_MAX
         self._h2.initiate_connection()
         self._flush()
-        # Streams have windows and their number is limited, so the connection's window is opened
-        # fully.
+        # Open the connection's window fully. Memory stays bounded, because each stream has its own
+        # window and the number of streams is limited.
         self.grant(0, _WINDOW_BYTES_MAX - _INITIAL_WINDOW_BYTES)
         loop = asyncio.get_running_loop()
         self._deadline = loop.call_later(
@@ -353,12 +366,15 @@ class Http2Connection(asyncio.BufferedProtocol):
     # ---- receiving
 
     def _has_bytes_in_transit(self) -> bool:
-        """Return whether the kernel has received new bytes, none of which could be read yet."""
+        """Return whether the kernel has received new bytes that this process could not read yet.
+
+        That happens if an earlier packet was lost, or if a TLS record is incomplete.
+        """
         if self._transport is None or self._transport.is_closing():
             return False
-        if (channel := self._transport.get_extra_info("socket")) is None:
+        if (tcp_socket := self._transport.get_extra_info("socket")) is None:
             return False
-        before, self._arrivals = self._arrivals, read_tcp_state(channel).arrivals
+        before, self._arrivals = self._arrivals, read_tcp_state(tcp_socket).arrivals
         if self._arrivals == before or self._silence.heard:
             return False
         self._report_transit()
@@ -465,7 +481,7 @@ class Http2Connection(asyncio.BufferedProtocol):
             stream.send_window += change
             stream.window_opened()
 
-    # ---- ends
+    # ---- the beginning and end of streams and of the connection
 
     def _add_stream(self, stream_id: int) -> Http2Stream:
         stream = self.streams[stream_id] = Http2Stream(

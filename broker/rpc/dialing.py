@@ -1,6 +1,7 @@
 """Calls another node's internal listener over a separate connection, on the event loop.
 
-This is for streams that carry much data. Calls with a quick response use `channels`.
+Each call is one gRPC stream on Ottla's own HTTP/2 connection (connection.py). Use it for streams
+that carry much data. Calls with a quick response use the gRPC library's channels (channels.py).
 """
 
 from __future__ import annotations

@@ -7,8 +7,9 @@
     | uint24       | uint8  | uint8  | uint31             |               |
     +--------------+--------+--------+--------------------+----- ... -----+
 
-A received message is copied once, out of the receive buffer. A message that is larger than this
-buffer is read directly into a buffer of its own.
+A *message* is a gRPC message (messages.py), and a *call* is one gRPC stream. A received message is
+copied once, out of the receive buffer. A message that is larger than this buffer is read directly
+into a buffer of its own.
 """
 
 from __future__ import annotations
@@ -65,8 +66,8 @@ class FrameReader:
     """Owns the receive buffer of a connection, and the position in the frame that is arriving.
 
     It passes the payload of DATA frames to their streams, and other frames to the handler. The
-    handler is an argument, because a reference to it would form a cycle that keeps the buffer alive
-    (see `SilenceWatch.stop`).
+    handler is an argument, because storing it would form a reference cycle that keeps the buffer
+    alive (see `SilenceWatch.stop`).
     """
 
     __slots__ = (
@@ -110,7 +111,9 @@ class FrameReader:
         self._reads_into_body = False
 
     def receive_messages(self, handler: FrameHandler, end: int) -> int:
-        """Process frames while each is exactly one message. Return where the others begin."""
+        """The fast path: process DATA frames for as long as each contains exactly one whole
+        message. Returns the position in the buffer at which `receive_rest` must continue.
+        """
         position = 0
         while (start := position + MESSAGE_FRAME.size) <= end:
             head, flags, stream_id, packed, size = MESSAGE_FRAME.unpack_from(self.view, position)
@@ -130,7 +133,8 @@ class FrameReader:
     def buffer_within_frame(self) -> memoryview:
         """Return the buffer for the next read, if `is_between_frames` is False."""
         stream = self.data_stream
-        self._reads_into_body = False  # the last buffer may not have been used
+        # Reset the flag, because asyncio may have asked for a buffer without reading into it.
+        self._reads_into_body = False
         if stream is not None and self._filled == 0:
             body_buffer = stream.body_buffer()
             if body_buffer is not None and len(body_buffer) >= _BUFFER_BYTES // 4:
@@ -141,7 +145,8 @@ class FrameReader:
     def receive_rest(self, handler: FrameHandler, position: int, count: int) -> bool:
         """Process a read of `count` bytes, except for the first `position` bytes of the buffer.
 
-        Returns whether the read advanced a message that is still in transit.
+        Returns whether the read contained message bytes while a message is still incomplete. The
+        connection reports that as progress.
         """
         self._has_advanced = self._reads_into_body
         try:
@@ -191,8 +196,11 @@ class FrameReader:
         return position
 
     def _begin_frame(self, handler: FrameHandler, view: memoryview) -> int:
-        """Process the frame at the start of `view`, or only its header if the payload needs no
-        buffer. Return the number of processed bytes, or 0 if more must arrive first."""
+        """Process the frame at the start of `view`, and return the number of bytes consumed.
+
+        For DATA frames and unknown frames, only the header is consumed, and `_receive` handles the
+        payload as it arrives. Returns 0 if more bytes must arrive first.
+        """
         if len(view) < FRAME_HEADER.size:
             return 0
         high, low, kind, flags, stream_id = FRAME_HEADER.unpack_from(view)

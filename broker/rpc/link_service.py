@@ -1,8 +1,11 @@
-"""Serves the calls that other brokers make through `links`.
+"""Serves the calls that other brokers make over links (links.py).
 
-The calls of one broker begin in the order in which it sent them. A new link therefore ends the
-former link, on which a call may still be delayed. The caller sends no calls until its link is
-accepted.
+A *link* is a long-lived gRPC stream from one broker, which carries many numbered calls. Its first
+message, the *hello*, identifies the sender and the intended receiver.
+
+The calls of one broker must start in the order in which it sent them. After a reconnect, a delayed
+call on the old link could arrive later than calls on the new one. A new link therefore cancels the
+broker's former link, and the caller sends no calls until its new link is accepted.
 """
 
 from __future__ import annotations

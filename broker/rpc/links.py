@@ -1,8 +1,8 @@
 """Carries the calls between brokers that are too frequent for `channels` (proto/links.proto).
 
-A link is one gRPC stream to one registration of a broker, which opens on first use. A call is one
-numbered message in each direction, so it needs neither HTTP/2 headers nor grpc's threads.
-`link_service` is the other end.
+A *link* is one long-lived gRPC stream to another broker. It opens on first use, and closes when
+that broker is fenced or registers again. A call is one numbered message in each direction, so it
+needs neither HTTP/2 headers nor grpc's threads. `link_service` is the other end.
 """
 
 from __future__ import annotations
@@ -26,7 +26,9 @@ CONNECT_SECONDS_MAX: Final = 3.0
 WINDOW_BYTES: Final = 1024 * 1024
 
 OnTransit: TypeAlias = Callable[[], None] | None
-"""A callback that runs while a long message advances (see `Http2Stream.on_transit`)."""
+"""A callback that runs repeatedly while parts of a large message are being transferred (see
+`Http2Stream.on_transit`).
+"""
 
 
 class Transport(Protocol):
@@ -44,9 +46,10 @@ class Transport(Protocol):
 async def call_with_idle_timeout(
     transport: Transport, broker_id: int, request: bytes, silent_seconds_max: float
 ) -> bytes:
-    """Make a call whose request or response may need any time to cross a slow line.
+    """Make a call whose timeout starts again whenever the transfer makes progress.
 
-    Raises TimeoutError once no long message of the link has advanced for `silent_seconds_max`.
+    On a slow network, a large request or response can take any time. Raises TimeoutError only after
+    `silent_seconds_max` without a response and without progress of a large message on the link.
     """
     async with asyncio.timeout(silent_seconds_max) as limit:
 
@@ -67,7 +70,7 @@ class Metadata(Protocol):
 
 
 class BrokerLinks:
-    """The `Transport` for one method. `tls` returns the context of a new connection, or None.
+    """The `Transport` for one method. `tls` returns the TLS context for a new connection, or None.
 
     Calls to a fenced broker fail at once, unless `reaches_fenced`.
     """
@@ -105,7 +108,10 @@ class BrokerLinks:
         return await link.call(request, on_transit)
 
     def _close_outdated(self, _delta: object) -> None:
-        """Fail the calls to a fenced broker at once, so that their retries reach its successor."""
+        """Close the links to brokers that are fenced, unregistered or registered anew.
+
+        Their calls fail at once, so that the callers can retry at the broker that takes over.
+        """
         for broker_id, link in list(self._links.items()):
             broker = self._metadata.state.brokers.get(broker_id)
             if broker is None or broker.fenced or broker.broker_epoch != link.broker.broker_epoch:

@@ -1,4 +1,4 @@
-"""Extracts gRPC messages from the bytes of an HTTP/2 stream. Pure.
+"""Extracts gRPC messages from the bytes of an HTTP/2 stream. It does no I/O.
 
 Each message has a prefix of five bytes (gRPC over HTTP2, "Length-Prefixed-Message"):
 
@@ -31,7 +31,7 @@ class FlowControlError(MessageError):
 
 
 class MessageReader:
-    """Assembles messages, however the stream was cut.
+    """Assembles messages from chunks of bytes, which may end anywhere within a message.
 
     A message above `bytes_max` is refused before memory is allocated for it.
     """

@@ -1,6 +1,7 @@
 """Checks whether other nodes can use the certificate of this node.
 
-Nodes use two TLS libraries: Python's OpenSSL, and gRPC's BoringSSL, which accepts less.
+Nodes use two TLS libraries: Python's OpenSSL, and gRPC's BoringSSL, which accepts fewer kinds of
+keys and chains. A certificate must work with both.
 """
 
 from __future__ import annotations
@@ -32,8 +33,12 @@ class CertificateRequirements:
 
     node_id: int
     calls_others: bool
-    """Whether the node calls other nodes. Only a sole voter that is not a broker calls none."""
+    """Whether the node calls other nodes.
+
+    Only a cluster's single controller calls none, if it is not also a broker.
+    """
     name_required: bool
+    """Whether the certificate must contain the DNS name node-ID."""
 
 
 def why_unusable(path: list[x509.Certificate], needs: CertificateRequirements | None) -> str | None:

@@ -1,4 +1,9 @@
-"""Decides from a caller's certificate which node it may act as on the internal listener."""
+"""Decides from a caller's certificate which node it may act as on the internal listener.
+
+The *internal listener* is the port on which nodes call each other. A certificate *names* a node if
+it contains the DNS name node-ID, such as node-1. Such a certificate proves that the caller is that
+node. Older clusters may also allow certificates that name no node.
+"""
 
 from __future__ import annotations
 
@@ -66,9 +71,11 @@ class CallerAuthenticator:
         return None
 
     def refusal(self, caller: Peer) -> tuple[grpc.StatusCode, str] | None:
-        """Return why the caller may make no call at all; None if it may.
+        """Return the status and the reason if all calls of this caller must be refused, or else
+        None.
 
-        Many calls name no sender, such as those that change settings or rights.
+        This check is needed besides `fault`, because many calls carry no sender id that could be
+        checked. Examples are the calls that change settings or ACLs.
         """
         certificate = caller.peer_certificate
         if certificate is None or names_a_node(names_in(certificate)):
@@ -82,7 +89,7 @@ class CallerAuthenticator:
         return grpc.StatusCode.PERMISSION_DENIED, NO_NODE_NAME_FAULT
 
     def fault(self, caller: Peer, node_id: int) -> str | None:
-        """Return why the caller may not act as this node; None if it may."""
+        """Return why the caller may not act as the node `node_id`, or None if it may."""
         certificate = caller.peer_certificate
         if certificate is None:
             return None

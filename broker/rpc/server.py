@@ -1,4 +1,7 @@
-"""The internal listener's gRPC server, on the event loop."""
+"""The gRPC server of the internal listener, the port on which nodes call each other.
+
+It runs on the event loop, over Ottla's own HTTP/2 connections (connection.py).
+"""
 
 from __future__ import annotations
 
@@ -26,8 +29,10 @@ CallFilter: TypeAlias = Callable[[Http2Connection, str], bool]
 """Returns whether a call with this user agent is served. A refused call receives no response."""
 
 CONNECTIONS_MAX: Final = 1_000
-"""The most connections. At the limit, the address with the most connections loses its oldest to a
-newcomer.
+"""The most connections.
+
+At the limit, a new connection closes the oldest connection of the address that has the most. If the
+new connection's address has about as many, it is refused instead.
 """
 WINDOW_BYTES: Final = 1024 * 1024
 
@@ -36,10 +41,10 @@ class GrpcServer:
     """Routes each call to its handler.
 
     It serves the two kinds of calls that this project's services have: calls with one request and
-    one response, and calls whose handler reads and writes messages through its context. The
-    handlers are those of the generated code and of grpc. The context has the part of
-    grpc.aio.ServicerContext that they use. grpc's own server works on threads beside the loop, with
-    ten switches between threads per replicated batch.
+    one response, and calls whose handler reads and writes messages through its context. Services
+    register their usual grpc handlers, and `CallContext` implements the part of
+    grpc.aio.ServicerContext that they use. The grpc library's server is not used, because it works
+    in other threads, which costs ten thread switches per replicated batch.
 
     If a caller cancels its call or disconnects, the handler is cancelled.
 
@@ -215,17 +220,17 @@ class CallContext:
         """Ping the caller's connection. gRPC's threads respond, even if the caller's event loop is
         busy.
 
-        A proxy responds too. A missing response shows a failure, but a response does not prove that
-        the caller is alive.
+        A missing response indicates a failure. A response does not prove that the caller is alive,
+        because a proxy in between responds to pings itself.
         """
         self._connection.ping(self._stream, on_pong)
 
     def identity_fault(self, node_id: int) -> str | None:
-        """Return why the caller may not act as this node; None if it may."""
+        """Return why the caller may not act as the node `node_id`, or None if it may."""
         return self._proof.fault(self._connection, node_id)
 
     def open_stream(self) -> Http2Stream:
-        """Begin the response and return the stream, for messages that stay encoded."""
+        """Begin the response and return the raw stream, whose messages are plain bytes."""
         self._begin_response()
         return self._stream
 

@@ -9,7 +9,10 @@ from storage.process.setting_fields import setting
 
 @dataclass(frozen=True, slots=True)
 class NodeTlsSettings:
-    """TLS between nodes. All files are PEM, and all three are needed."""
+    """The settings of TLS between nodes.
+
+    TLS needs `certificate`, `key` and `authority`, which are PEM files.
+    """
 
     certificate: str | None = setting(
         "internal.ssl.certificate.location",
@@ -58,7 +61,10 @@ class OwnNode:
     """The host name to which other nodes connect."""
     is_broker: bool
     has_other_voters: bool
-    """Whether the node is one of several voters, which always check each other's names."""
+    """Whether the node is one of several controllers.
+
+    Controllers always require the name node-ID in each other's certificates.
+    """
 
     @property
     def calls_others(self) -> bool:

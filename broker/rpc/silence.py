@@ -1,20 +1,22 @@
 """Detects a connection that has fallen silent, for example because a firewall has forgotten it.
 
-Nothing reports this: the data that a node sends disappears, and TCP repeats it for a long time. A
-connection that received nothing for a while therefore sends a ping. If no response arrives, the
-connection is closed. The times are those of gRPC's own channels, unless the peer usually responds
-late or is far away.
+No error reports such a failure: the data that a node sends disappears, and TCP retransmits it for a
+long time. A connection that received nothing for a while therefore sends a ping. If no response
+arrives, the connection is closed. The timeouts equal those of gRPC's own channels. They are longer
+if the peer usually responds late or is far away.
 
-Only the calling end does this. The listening end relies on its kernel, which takes 20 s
-(`set_socket_options`). That is soon enough, because callers that return begin new calls, which
-replace the old ones.
+Only the client side sends these pings. The server side relies on its kernel, which closes a dead
+connection after 20 s (`set_socket_options`). That is soon enough, because a client that reconnects
+begins new calls, which replace its old ones.
 
-A slow peer is not silent. Bytes count as soon as the kernel has them, although a lost packet or an
-incomplete TLS record may keep them from this process. A ping can also wait behind a long message,
-so the listening end sends receipts while that arrives (connection.py).
+A slow network must not be mistaken for silence. Bytes count as received as soon as the kernel has
+them, even if a lost packet or an incomplete TLS record keeps them from this process. A ping can
+also be stuck behind a large message that the client is sending. The server therefore sends pings of
+its own (*receipts*) while such a message arrives (connection.py).
 
-Silence is counted in ticks, not read from a clock. A process that was suspended counts one tick,
-and then reads what arrived in the meantime.
+Silence is measured by counting timer ticks, not by reading a clock. If this process is suspended,
+the whole pause counts as one tick. The process then reads what arrived in the meantime, and does
+not blame the peer.
 """
 
 from __future__ import annotations
@@ -103,7 +105,9 @@ class SilenceWatch:
 
 
 class RoundTripWatch:
-    """Measures the round trip of a connection for controller/distance.py, while it has calls."""
+    """Measures a connection's round-trip time while it has calls. controller/distance.py uses it to
+    lengthen timeouts if peers are far away.
+    """
 
     def __init__(self) -> None:
         self._timer: asyncio.TimerHandle | None = None
@@ -126,15 +130,15 @@ class RoundTripWatch:
         )
 
     def _tick(self, transport: asyncio.Transport) -> None:
-        if not transport.is_closing() and (channel := transport.get_extra_info("socket")):
-            distance.measure(self, channel)
+        if not transport.is_closing() and (tcp_socket := transport.get_extra_info("socket")):
+            distance.measure(self, tcp_socket)
             self._schedule_tick(transport)
 
 
-def set_socket_options(channel: socket.socket | None) -> None:
+def set_socket_options(tcp_socket: socket.socket | None) -> None:
     """Send data without delay, and end the connection if the peer's machine is dead."""
-    if channel is None or channel.family not in (socket.AF_INET, socket.AF_INET6):
+    if tcp_socket is None or tcp_socket.family not in (socket.AF_INET, socket.AF_INET6):
         return
     with contextlib.suppress(OSError):  # macOS refuses options once the peer has reset the socket
-        channel.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        detect_dead_peer(channel, _UNACKNOWLEDGED_SECONDS_MAX)
+        tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        detect_dead_peer(tcp_socket, _UNACKNOWLEDGED_SECONDS_MAX)

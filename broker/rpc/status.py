@@ -1,4 +1,4 @@
-"""The result of a gRPC call, in HTTP/2 headers (gRPC over HTTP2, "Responses"). Pure."""
+"""Builds and reads the headers and the status of a gRPC call (gRPC over HTTP2, "Responses")."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def response_headers() -> Headers:
 
 
 def trailers(code: grpc.StatusCode, details: str = "") -> Headers:
-    """Return the trailers with the status. `details` is cut if it is too long for a header."""
+    """Return the trailers with the status. Long `details` are truncated to fit in a header."""
     number: int = code.value[0]
     if not details:
         return (("grpc-status", str(number)),)

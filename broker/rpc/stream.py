@@ -1,4 +1,7 @@
-"""One HTTP/2 stream that carries gRPC messages, with flow control; it serves either end."""
+"""One HTTP/2 stream that carries the gRPC messages of one call, with flow control.
+
+Both the client and the server use it. connection.py passes it the bytes that arrive.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,11 @@ class StreamConnection(Protocol):
     is_writable: bool
 
     def try_write_message(self, stream_id: int, size: int, parts: Sequence[Buffer]) -> bool:
-        """Send a message as one DATA frame, unless it has to wait. `size` includes the prefix."""
+        """Send a message as one DATA frame, and return whether it was sent.
+
+        Returns False if the window, the frame size or the write buffer does not allow that. `size`
+        includes the prefix.
+        """
         ...
 
     def write_data(self, stream_id: int, data: Buffer) -> None:
@@ -42,7 +49,7 @@ class Http2Stream:
     At most one task reads, and one writes.
 
     `window_bytes` limits the bytes that the peer has sent and that the reader has not read. One
-    incomplete message may come on top.
+    incomplete message may be buffered in addition.
     """
 
     __slots__ = (
@@ -69,7 +76,7 @@ class Http2Stream:
     def __init__(
         self,
         stream_id: int,
-        carrier: StreamConnection,
+        connection: StreamConnection,
         *,
         send_window: int,
         window_bytes: int,
@@ -83,10 +90,12 @@ class Http2Stream:
         self.on_pong: Callable[[], object] | None = None
         """Called once, at the next response to a ping on the connection."""
         self.on_transit: Callable[[], object] | None = None
-        """Called a few times a second while an incomplete message advances on the connection. A
-        user that limits its wait for messages must count this as a sign of life."""
+        """Called a few times a second while parts of an incomplete message arrive on the
+        connection. Code that waits for messages with a timeout must restart the timeout then, or a
+        slow network would look like a dead peer.
+        """
         self.is_between_messages = True
-        self._connection = carrier
+        self._connection = connection
         self._window_bytes = window_bytes
         self._window_update_bytes_min = window_bytes // 2
         self._consumed_window_bytes = 0
@@ -124,8 +133,8 @@ class Http2Stream:
     async def read_each(self, receive: Callable[[Message], object]) -> NoReturn:
         """Pass each message to `receive`, until `receive` or `read` raises.
 
-        The connection calls `receive` itself when a message arrives, which saves a turn of the
-        loop.
+        The connection calls `receive` itself when a message arrives, which saves one iteration of
+        the event loop.
         """
         self._receive = receive
         try:
@@ -148,7 +157,8 @@ class Http2Stream:
             await self._connection.drained()
 
     def try_write(self, parts: Sequence[Buffer]) -> bool:
-        """Send one message, unless the call has ended or the message has to wait.
+        """Send one message if the call is open and flow control allows sending it whole, without
+        waiting.
 
         Returns whether the message was sent.
         """
@@ -166,16 +176,18 @@ class Http2Stream:
             self.end("this node cancelled the call")
 
     async def _write_in_parts(self, rest: memoryview) -> None:
-        carrier = self._connection
+        connection = self._connection
         while rest:
             if self._end_reason is not None:
                 raise StreamClosed(self._end_reason)
-            size = min(self.send_window, carrier.send_window, carrier.frame_bytes_max, len(rest))
+            size = min(
+                self.send_window, connection.send_window, connection.frame_bytes_max, len(rest)
+            )
             if size > 0:
                 self.send_window -= size
-                carrier.write_data(self.stream_id, rest[:size])
+                connection.write_data(self.stream_id, rest[:size])
                 rest = rest[size:]
-                await carrier.drained()
+                await connection.drained()
             else:
                 self._waiting_writer = asyncio.get_running_loop().create_future()
                 await self._waiting_writer

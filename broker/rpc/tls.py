@@ -1,4 +1,9 @@
-"""TLS between nodes: every node presents a certificate from the cluster's authority."""
+"""TLS between nodes: every node presents a certificate from the cluster's authority.
+
+An *authority* is a certificate authority (CA). Nodes use two TLS libraries, so this module prepares
+both: Python's `ssl` contexts for listening and for dialling (outgoing connections), and credentials
+for gRPC. The files are reloaded when they change.
+"""
 
 from __future__ import annotations
 
@@ -201,7 +206,8 @@ def _grpc_refusal(settings: NodeTlsSettings, pem: PemContents, host: str) -> str
 
     serving = basic_server_context(settings.certificate or "", settings.key, None)
     is_accepted = verification_failure(serving, settings.authority or "", host) is None
-    return grpc_refusal(pem, host) if is_accepted else None  # else `_peer_refusals` reports it
+    # If OpenSSL rejects the certificate too, `_peer_refusals` reports that.
+    return grpc_refusal(pem, host) if is_accepted else None
 
 
 def _peer_refusals(certificate: str, key: str, authority: str, node: OwnNode | None) -> list[str]:
@@ -233,7 +239,7 @@ def _peer_refusals(certificate: str, key: str, authority: str, node: OwnNode | N
 
 
 def quorum_tls(tls: Reloadable[NodeTls]) -> QuorumTls | None:
-    """Return the same certificates for the quorum's own listener, or None without TLS."""
+    """Return this node's TLS state for the controllers' Raft listener, or None without TLS."""
     if tls.current().pem is None:
         return None
 
@@ -254,7 +260,9 @@ def quorum_tls(tls: Reloadable[NodeTls]) -> QuorumTls | None:
 
 
 class _QuorumCallerChecks:
-    """The checks of broker/tls/peers.py for the callers of gRPC's own server.
+    """Applies the checks of broker/tls/peers.py to callers of the Raft listener.
+
+    That listener is a server of the gRPC library, which does not use Python's TLS contexts.
 
     `shown` is the chain that a caller has sent, in PEM. Any thread may call the methods.
     """
@@ -276,7 +284,8 @@ class _QuorumCallerChecks:
         if any(
             certificate.not_valid_after_utc.timestamp() <= time.time() for certificate in chain[:1]
         ):
-            return "its certificate has expired"  # the session is a resumed one
+            # A resumed TLS session skips the library's check of the expiry.
+            return "its certificate has expired"
         return authorities.chain_fault(to_der(chain)) or self.revocation(shown)
 
     def revocation(self, shown: bytes) -> str | None:

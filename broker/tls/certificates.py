@@ -1,4 +1,8 @@
-"""Loads and checks certificates, and reloads them when their files change."""
+"""Loads and checks certificates, and reloads them when their files change.
+
+An *authority* is a certificate authority (CA), and a parameter of that name is the path of a file
+of CA certificates. `serving` is a server's TLS context, and `dialing` is a client's.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,9 @@ logger = logging.getLogger(__name__)
 
 CHECK_INTERVAL_SECONDS: Final = 2.0
 CHECKS_BEFORE_RETRY: Final = 15
-"""Refused files are read again after this many checks, because a certificate may be valid by then.
+"""Files that peers would refuse are read again after this many checks, even if they are unchanged.
+
+Their certificate may only have been not yet valid.
 """
 _NO_CHECK_TIME: Final = 0x200000
 """X509_V_FLAG_NO_CHECK_TIME of OpenSSL, which Python's ssl does not name."""
@@ -73,9 +79,10 @@ class Reloadable(Generic[T]):
     Unix time at which its certificate expires. It raises ConfigError, with the name of the file, if
     a file cannot be used.
 
-    `faults` returns why peers would refuse the files, such as a missing name. A start only warns of
-    those. New files with a new fault do not replace a certificate that is still valid. `beside`
-    runs as long as `run` does.
+    `faults` returns why peers would refuse the files, such as a missing name. At the node's start,
+    such faults are only warnings. At a reload, files with a fault that the current files do not
+    have are rejected, unless the current certificate has expired. `beside` is a coroutine function
+    that runs as long as `run` does. `what` names the value in messages.
     """
 
     def __init__(
@@ -121,10 +128,13 @@ class Reloadable(Generic[T]):
 
         Returns whether the value is new.
         """
-        marks = self._fingerprints()
-        settled, self._last_seen_fingerprints = marks == self._last_seen_fingerprints, marks
-        is_retry = marks == self._loaded_fingerprints
-        if not settled or (is_retry and not self._is_retry_due()):
+        fingerprints = self._fingerprints()
+        is_unchanged_since_last_check, self._last_seen_fingerprints = (
+            fingerprints == self._last_seen_fingerprints,
+            fingerprints,
+        )
+        is_retry = fingerprints == self._loaded_fingerprints
+        if not is_unchanged_since_last_check or (is_retry and not self._is_retry_due()):
             return False
         self._checks_since_refusal = None
         fault = None
@@ -139,9 +149,9 @@ class Reloadable(Generic[T]):
                     (found_fault for found_fault in faults if found_fault not in self.faults), None
                 )
                 self._checks_since_refusal = None if fault is None else 0
-        if self._fingerprints() != marks:
+        if self._fingerprints() != fingerprints:
             return False  # a file changed while it was read: the next checks read it again
-        self._loaded_fingerprints, self._refusal = marks, fault
+        self._loaded_fingerprints, self._refusal = fingerprints, fault
         if fault is not None:
             if not is_retry:
                 logger.warning(
@@ -236,8 +246,8 @@ def expiry_timestamp(
 ) -> float | None:
     """Return the Unix time at which the certificate that `serving` presents expires.
 
-    If an authority above the certificate expires earlier, that time counts. Returns None if the
-    certificate is not made for servers.
+    If an authority above the certificate expires earlier, that time is returned. Returns None if
+    the certificate is not made for servers.
 
     `certificate` is the certificate's file, and `authority` a file with more authorities. Python's
     ssl shows the dates of a certificate only to a peer, so this runs a TLS handshake in memory.

@@ -1,4 +1,8 @@
-"""The authorities in a PEM file, and the chains of certificates that lead to them."""
+"""The certificate authorities (CAs) in a PEM file, and the chains of certificates that lead to
+them.
+
+`shown` is a list of certificates as a peer presents it, with the peer's own certificate first.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +23,10 @@ _TRUSTED_FOR_TLS: Final = bytes.fromhex("3016 3014 06082b06010505070301 06082b06
 
 
 def certificates_in(pem: bytes) -> list[x509.Certificate]:
-    """Return the certificates in PEM text, except those that only OpenSSL's laxer parser
-    can read.
+    """Return the certificates in PEM text.
+
+    Certificates that `cryptography` cannot parse are skipped, although OpenSSL's laxer parser may
+    accept them.
     """
     certificates = []
     for block in _CERTIFICATE.findall(pem):
@@ -44,7 +50,7 @@ def has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
 def signers(shown: Sequence[x509.Certificate]) -> list[x509.Certificate]:
     """Return the authorities above the first certificate in `shown`, found among the others.
 
-    If an authority has two versions, the version that expires later counts.
+    If an authority has two certificates, the one that expires later is used.
     """
     path = list(shown[:1])
     while path and len(path) < CHAIN_LENGTH_MAX and path[-1].issuer != path[-1].subject:
@@ -62,9 +68,10 @@ def signers(shown: Sequence[x509.Certificate]) -> list[x509.Certificate]:
 class Authorities:
     """The certificate authorities that a node trusts for other nodes.
 
-    Companies hand out an intermediate authority in one file with its root. Such a root is trusted
-    only for the authorities that the file lists, and for certificates that it has signed itself. It
-    does not admit the certificates of its other intermediates, such as those of employees.
+    Companies often hand out an intermediate authority in one file with its root. OpenSSL would then
+    accept every certificate below that root, including those that other intermediates issue to
+    employees. `chain_fault` therefore accepts a certificate below such a root only if it comes from
+    an intermediate in the file, or directly from the root.
     """
 
     def __init__(self, pem: bytes) -> None:
@@ -73,8 +80,8 @@ class Authorities:
         self._intermediates = [
             authority for authority in self._all if authority.issuer != authority.subject
         ]
-        above = {authority.issuer for authority in self._intermediates}
-        self._parents = [authority for authority in self._all if authority.subject in above]
+        issuer_names = {authority.issuer for authority in self._intermediates}
+        self._parents = [authority for authority in self._all if authority.subject in issuer_names]
         self.restricts_roots = bool(self._parents)
 
     def for_grpc(self) -> bytes:
@@ -86,7 +93,8 @@ class Authorities:
         plain = to_der(self._intermediates)
         marked = (ssl.DER_cert_to_PEM_cert(der + _TRUSTED_FOR_TLS) for der in plain)
         text = "".join(marked).replace(" CERTIFICATE-----", " TRUSTED CERTIFICATE-----")
-        return text.encode() + self._pem  # if two certificates are equal, the first counts
+        # Put the marked copies first, because gRPC uses the first of two equal certificates.
+        return text.encode() + self._pem
 
     def path(self, shown: Sequence[x509.Certificate]) -> list[x509.Certificate]:
         """Return a peer's certificate and its signers, up to the first certificate that is in the

@@ -1,4 +1,4 @@
-"""Loads certificates and keys from PEM files, and from files that need a conversion."""
+"""Loads certificates and keys from PEM files, and from other formats such as key stores."""
 
 from __future__ import annotations
 
@@ -6,7 +6,9 @@ import ssl
 
 
 class TlsPath(str):
-    """The path of a file that a subclass may convert. Its methods may raise ConfigError.
+    """The path of a file that may not be PEM. A subclass converts its format, such as a key store.
+
+    The methods may raise ConfigError.
 
     It is a `str`, so messages and the watch for renewed files treat it as any other path.
     """

@@ -3,11 +3,13 @@
 A `CheckedContext` makes them as the last step of each handshake. They therefore apply to every port
 that uses the context, in both directions, and a refusal looks like any failed handshake.
 
-- OpenSSL does not check the certificate of a resumed session, and does not remember its chain. The
-  context issues no tickets. For TLS 1.2's session ids, which Python cannot turn off, it remembers
-  the chains itself.
+- OpenSSL does not check the certificate of a resumed session, and does not remember its chain. An
+  expired or revoked certificate could thus keep connecting. The context therefore issues no session
+  tickets. Python cannot turn off TLS 1.2's resumption by session id, so the context also remembers
+  each peer's chain, and checks it again at a resumption.
 - OpenSSL's own revocation check refuses every peer when a list is out of date or missing, and never
-  looks at a connection again. `Revocations` does neither.
+  checks an open connection again. `Revocations` tolerates such lists, and closes open connections
+  when their certificate is revoked.
 """
 
 from __future__ import annotations
@@ -36,7 +38,7 @@ CHAINS_MAX: Final = 4_096
 
 
 class Revocations:
-    """A revocation list that follows its file, and the open connections to which it applies.
+    """Reloads a revocation list when its file changes, and closes the connections that it revokes.
 
     `setting` names the file in messages. `authority` is the file of the trusted authorities. The
     constructor raises ConfigError if the list cannot be used.
@@ -53,7 +55,8 @@ class Revocations:
                     logger.warning("%s", warning)
             return revocation_list, None
 
-        self._is_running = False  # at a start, the check of the settings reports the warnings
+        # The first load logs no warnings, because the check of the settings reports them.
+        self._is_running = False
         self.ids_of = revocation.ids_of
         self.list: Reloadable[RevocationList] = Reloadable(
             purpose, (path, authority), load, what="revocation list"
@@ -68,7 +71,7 @@ class Revocations:
         return self.list.current().fault(ids)
 
     async def run(self) -> None:
-        """Follow the file until cancelled, and end the connections of revoked certificates."""
+        """Watch the file until cancelled, and close the connections of revoked certificates."""
         self._is_running = True
         await self.list.run(self._end_revoked)
 
@@ -98,7 +101,10 @@ class _Chain:
 
 
 class PeerRefused(ssl.SSLError):
-    """The handshake has ended, but the peer is not accepted. The text says why."""
+    """The TLS handshake succeeded, but one of the checks here refuses the peer.
+
+    The text says why.
+    """
 
     reason = library = ""
 
@@ -126,11 +132,15 @@ class CheckedContext(ssl.SSLContext):
     certificate first.
     """
     refused_suites: Collection[str] = ()
-    """Cipher suites of TLS 1.3 that Python cannot remove from the handshake."""
+    """The TLS 1.3 cipher suites that the settings exclude.
+
+    Python cannot disable them in the handshake, so a peer that has chosen one is refused
+    afterwards.
+    """
     _chains: dict[bytes, _Chain]
 
     def trust(self, authority: str, mode: ssl.VerifyMode) -> None:
-        """Accept peers below any certificate in the file, whether it is a root or not.
+        """Trust each certificate in the file `authority` as an issuer, whether it is a root or not.
 
         Raises OSError.
         """
@@ -179,7 +189,7 @@ class CheckedContext(ssl.SSLContext):
             fault = "its certificate is malformed"
         if fault is not None:
             raise PeerRefused(fault)
-        ends = (
+        expiry_times = (
             ssl.cert_time_to_seconds(certificate.get_info()["notAfter"]) for certificate in chain
         )
-        return _Chain(min(ends), ids)
+        return _Chain(min(expiry_times), ids)

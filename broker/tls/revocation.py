@@ -1,8 +1,8 @@
 """Reads certificate revocation lists (RFC 5280, section 5).
 
 The operator provides the file, so it is trusted like the file of the authorities. A list can only
-refuse certificates. One that is out of date therefore still applies, and an authority without a
-list has revoked nothing.
+refuse certificates, and never admits one. A list that is past its update time is therefore still
+applied. If an authority has no list, none of its certificates counts as revoked.
 """
 
 from __future__ import annotations
@@ -37,8 +37,11 @@ class RevocationList:
     """The date and the number of each issuer's newest list."""
 
     def after(self, previous: RevocationList) -> RevocationList:
-        """Return these lists as the successors of `previous`. An older list readmits no
-        certificate.
+        """Return these lists, adjusted for replacing the lists `previous` at a reload.
+
+        If an issuer's new list is older than its previous one, the certificates that the previous
+        list revoked stay revoked. If an issuer's list is missing, they do not. Both cases add a
+        warning.
         """
         revoked, editions, warnings = set(self.revoked), dict(self.editions), list(self.warnings)
         for issuer, edition in previous.editions.items():

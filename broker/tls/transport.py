@@ -2,10 +2,11 @@
 
 The event loop's own TLS keeps three buffers for each connection: 256 KiB for reads, and OpenSSL's
 two memory BIOs, which grow to their largest content and never shrink. Here, all connections read
-into one buffer, and a BIO never contains more than one record.
+into one buffer, and a BIO never contains more than one TLS record.
 
 The transport reads about as much from the socket as its protocol can take. A connection that pauses
-therefore keeps little, and it receives all data before it learns that the peer has closed.
+reading therefore buffers few bytes. Its protocol also receives all data before it is told that the
+peer has closed.
 """
 
 from __future__ import annotations
@@ -24,13 +25,13 @@ from broker.ports.connecting import PendingConnection
 RECORD_BYTES: Final = 16 * 1024
 """The most plaintext in one record (RFC 8446, section 5.1)."""
 _ENCRYPTED_BYTES: Final = RECORD_BYTES + 128
-"""The size of a full TLS record after encryption with the usual suites. A longer record takes two
-steps.
+"""The size of a full TLS record after encryption with the usual suites. A longer record is passed
+to OpenSSL in two pieces.
 """
 READ_BYTES_MAX: Final = 256 * 1024
 _RECORDS_PER_WRITE_MAX: Final = 64
 CLOSE_SECONDS_MAX: Final = 30.0
-"""How long a closed connection waits until its peer has received the rest."""
+"""How long a closing connection waits for its peer to read the remaining data and close too."""
 
 
 class _Buffers(threading.local):
@@ -144,7 +145,8 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         if self._handshake is None:
             protocol.connection_lost(exc)
             return
-        # The traceback of the error refers to this object until the next garbage collection.
+        # Free OpenSSL's memory at once. The error's traceback keeps this object alive until the
+        # next garbage collection.
         del self._tls, self._incoming, self._outgoing
         if not self._handshake.done():
             self._handshake.set_result(exc or ConnectionResetError())
@@ -168,7 +170,9 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             self._deliver(data[:0])
 
     def _deliver(self, data: memoryview) -> None:
-        """Decrypt what OpenSSL has and then `data`, until the protocol pauses."""
+        """Decrypt the bytes that OpenSSL still holds, and then `data`, and pass them to the
+        protocol. If the protocol pauses reading, the remaining bytes are kept in `_rest`.
+        """
         incoming, protocol = self._incoming, self._protocol
         openssl: Any = self._tls  # the stubs lack the form of `read` that fills a buffer
         has_more = True
@@ -196,7 +200,8 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
                 protocol.buffer_updated(filled)
             elif filled:
                 protocol.data_received(space[:filled].tobytes())
-            if has_ended and not self._is_paused:  # else the next read finds the end again
+            # If the protocol has paused, the read after the pause detects the end again.
+            if has_ended and not self._is_paused:
                 self._on_close_notify()
         if data:
             self._rest = data.tobytes()
@@ -242,11 +247,13 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
     def _send(self, records: list[bytes]) -> None:
         """Write TLS records directly to the socket, and pass only the rest to the plain transport.
 
-        If the plain transport's first attempt is short and its second succeeds, it reports an empty
-        buffer, but keeps all the data until the end of the loop's turn.
+        This avoids memory that nothing accounts for. If the plain transport needs two attempts to
+        send the data, it reports an empty buffer afterwards, but keeps all the data until the end
+        of the event loop's iteration.
         """
         if not self._plain_transport.get_write_buffer_size():
-            with contextlib.suppress(OSError):  # the plain transport meets the error again
+            # After an error, the plain transport's write fails too, and reports it.
+            with contextlib.suppress(OSError):
                 while records:
                     sent = os.writev(self._descriptor, records[:_RECORDS_PER_WRITE_MAX])
                     while records and sent >= len(records[0]):
@@ -297,7 +304,8 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
     def close(self) -> None:
         """Close the connection, and discard incoming data until the peer closes too.
 
-        Unread bytes would cause a reset, with which the peer could lose the last response.
+        Closing a socket that has unread bytes sends a TCP reset, and the peer could then lose the
+        last response.
         """
         was_closing, self._is_closing = self.is_closing(), True
         if was_closing:

@@ -1,4 +1,9 @@
-"""Keeps the copies of the metadata in a broker's log directories recent."""
+"""Keeps the copies of the metadata in a broker's log directories recent.
+
+`ottla recover` rebuilds the cluster's metadata from these copies if the controllers are lost.
+metadata_copy.py describes the files. One of them is the *quorum mark*, which contains the lowest
+controller epoch that the broker may follow after a recovery.
+"""
 
 from __future__ import annotations
 
@@ -40,10 +45,10 @@ PAUSE_TO_ENCODING_RATIO: Final = 100
 class MetadataCopyWriter:
     """Writes the metadata after a change, in a thread, and then pauses.
 
-    A copy is never replaced by metadata with a lower controller epoch or offset. If the copy of the
-    last process has topics that the new metadata does not know, it is kept as the previous copy:
-    the controllers may have lost these topics. A write that fails leaves the old copy, and is
-    repeated after the pause. It never takes the directory offline.
+    A copy is never replaced by metadata with a lower controller epoch or offset. The copy that the
+    previous process left may contain topics that the new metadata lacks. The controllers may have
+    lost these topics, so that copy is kept as `metadata.copy.previous`. A write that fails leaves
+    the old copy, and is repeated after the pause. A failed write never takes the directory offline.
     """
 
     def __init__(self, vfs: Vfs, cache: MetadataCache, clock: Clock) -> None:
@@ -54,7 +59,10 @@ class MetadataCopyWriter:
         self._clock = clock
         self._directories: Sequence[LogDirectory] = ()
         self._inherited_copies: dict[str, MetadataCopy] = {}
-        """By directory: the copies of the last process, until they are replaced."""
+        """The copies that the previous process left, by directory path.
+
+        An entry is removed when its copy is replaced.
+        """
         self._quorum_marks: dict[str, int] = {}
         self._failing_paths: set[str] = set()
         self._written_offset = 0
@@ -64,7 +72,10 @@ class MetadataCopyWriter:
         cache.subscribe(lambda _: self._changed.set())
 
     def open(self, directories: Sequence[LogDirectory]) -> None:
-        """Read the copies of the last process. Blocks."""
+        """Read the copies and quorum marks that the previous process left.
+
+        This call blocks on disk I/O.
+        """
         self._directories = directories
         for path in self._paths():
             try:
@@ -95,8 +106,9 @@ class MetadataCopyWriter:
             await asyncio.to_thread(self._write, self._cache.state.copy(), offset)
 
     async def scrub(self, directory: LogDirectory) -> list[str]:
-        """Rewrite the files that are damaged on the disk, and return their paths. May raise
-        OSError.
+        """Check the directory's copy and quorum mark, rewrite damaged ones, and return their paths.
+
+        May raise OSError.
         """
         if damaged := await asyncio.to_thread(self._find_damage, directory.path):
             await self.write_changes()

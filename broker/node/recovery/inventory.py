@@ -1,8 +1,12 @@
 """Reads what the log directories of one stopped broker contain, as far as a recovery needs it.
 
+The result is the broker's *inventory*: its logs, its epochs and its copies of the metadata. `ottla
+recover` builds a new controller quorum from the inventories of all brokers.
+
 An exported inventory is one line: `ottla-inventory-1`, a blank, and JSON, compressed with zlib, in
-Base64. So the files of several brokers can be joined, and a line survives a terminal. It contains
-the copies of the metadata with the credentials of users, and no record.
+Base64. The files of several brokers can therefore be concatenated, and a line can be copied through
+a terminal. An inventory contains the copies of the metadata with the credentials of users, and no
+record.
 """
 
 from __future__ import annotations
@@ -43,7 +47,9 @@ _JSON_BYTES_MAX: Final = 1 << 30
 class FoundLog:
     """A log that was found in a log directory.
 
-    The last three fields are the highest values at its end, or -1 if the log is empty.
+    `is_stray` is true if the folder was renamed out of use. `leader_epoch` and `timestamp_ms` come
+    from the last batch, and `producer_id` is the highest id among the last batches. All three are
+    -1 if the log is empty.
     """
 
     topic_id: Uuid
@@ -60,8 +66,8 @@ class FoundLog:
 class Inventory:
     """What the log directories of one stopped broker contain.
 
-    `broker_epoch` and `controller_epoch` are the highest values in the directories' marks. `faults`
-    has a sentence for each file or folder that cannot be used.
+    `broker_epoch` and `controller_epoch` are the highest values that are recorded in the
+    directories' marker files. `faults` has a sentence for each file or folder that cannot be used.
     """
 
     cluster_id: str
@@ -155,17 +161,19 @@ def _last_indexed_position(vfs: Vfs, segment: str) -> int:
 def _scan_log_end(batches: BatchWalker, position: int) -> tuple[int, int, int] | None:
     """Return the highest (leader epoch, producer id, timestamp) from `position` on.
 
-    Only intact batches count. The epoch and the timestamp are those of the last batch.
+    Damaged batches are skipped. The epoch and the timestamp are those of the last batch.
     """
     last: BatchHeader | None = None
     producer_id = -1
     for _, header in batches.walk(position, resolves=True):
         if isinstance(header, BatchHeader):
             last = header
-            if header.producer_id < MIRRORED_ID_MIN:  # no controller allocates a higher id
+            # Higher ids belong to mirrored producers, and do not come from the controller's
+            # counter.
+            if header.producer_id < MIRRORED_ID_MIN:
                 producer_id = max(producer_id, header.producer_id)
         elif position and last is None:
-            break  # the index may be wrong
+            break  # The index entry may be wrong, so the caller scans again from the start.
     return None if last is None else (last.leader_epoch, producer_id, last.max_timestamp)
 
 

@@ -1,4 +1,8 @@
-"""Lists the folders in a log directory from which a recovery can take logs."""
+"""Lists the folders in a log directory from which a recovery can take logs.
+
+A *recovery* (`ottla recover`) rebuilds the cluster's metadata after the controllers are lost. A
+*stray* log is one whose folder the broker has renamed out of use while keeping its records.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +14,7 @@ from storage import names
 from storage.vfs import Vfs
 
 RECOVERED_INFIX: Final = ".recovered."
-"""The text that is added to a topic's name if another topic has that name."""
+"""Part of the new name that a recovery gives a topic if another topic has the same name."""
 
 _SET_ASIDE_PATTERN: Final = re.compile(
     rf"(.+)\.[0-9a-f]{{32}}({names.STRAY_ENDING}|{names.KEPT_ENDING})"
@@ -20,8 +24,9 @@ _SET_ASIDE_PATTERN: Final = re.compile(
 class LogFolder(NamedTuple):
     """The folder of one log.
 
-    `is_stray` is true if the folder is set aside, or kept for an undeletion. The folder's name may
-    then lack the end of a long `topic`.
+    `is_stray` is true if the folder was renamed out of use, which includes the folders of a deleted
+    topic that can still be undeleted. Such a rename shortens a long name, so `topic` may then be
+    truncated.
     """
 
     path: str

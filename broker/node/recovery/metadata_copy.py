@@ -1,10 +1,13 @@
 """A broker's copy of the cluster's metadata, in each of its log directories.
 
     metadata.copy            the latest metadata that the broker has applied, or a little older
-    metadata.copy.previous   a copy with topics that its successor does not know (copy_writer.py)
+    metadata.copy.previous   an older copy with topics that metadata.copy lacks (copy_writer.py)
     quorum.mark              a controller epoch in decimal, written by `ottla recover`
 
-A copy lacks the secrets of mirror links, because `ottla recover export` prints it.
+`ottla recover` rebuilds the metadata from these copies if the controllers are lost. It then writes
+the new quorum's epoch to quorum.mark, so that the broker never follows the old quorum again.
+
+A copy omits the passwords and keys for mirrored clusters, because `ottla recover export` prints it.
 
 Earlier releases ignore these files. A copy is replaced as a whole. It is little-endian:
 
@@ -44,7 +47,10 @@ _CRC: Final = struct.Struct("<I")
 
 @dataclass(frozen=True, slots=True)
 class MetadataCopy:
-    """One copy of the metadata. `snapshot` is decoded on request: a start needs only the header."""
+    """One copy of the metadata.
+
+    Only `state` decodes `snapshot`, because a starting broker needs just the header fields.
+    """
 
     controller_epoch: int
     offset: int

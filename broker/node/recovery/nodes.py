@@ -1,4 +1,8 @@
-"""Finds the folders of the nodes that the command line names."""
+"""Finds the folders of the stopped nodes that the options of `ottla recover` select.
+
+`ottla recover` builds a new controller quorum from these folders. A *voter* is a member of that
+quorum.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,11 @@ from storage.vfs import OsVfs
 
 @dataclass(frozen=True, slots=True)
 class Nodes:
-    """The nodes on this machine. `users` must be able to log in to their cluster."""
+    """The selected nodes on this machine.
+
+    `users` are the credentials that the recovered cluster must contain, so that its administrator
+    can log in.
+    """
 
     cluster_id: str
     folders: Sequence[NodeFolders]
@@ -63,7 +71,8 @@ def local_nodes(data: Path) -> Nodes:
         text = to_toml(cluster.plan.node_settings(node, folder))
         node_folders = _folders_of(load(NodeSettings, text=text, file_name=str(data)).settings)
         log_dirs = [str(path) for path in cluster.log_directories(node.node_id)]
-        # Like the first voters, these store no addresses: `ottla up --port` may change them.
+        # Store no addresses for the voters, as at the cluster's creation, because `ottla up --port`
+        # may change them.
         folders.append(replace(node_folders, log_dirs=log_dirs, raft=None, internal=None))
     users = credentials(ADMINISTRATOR, str(data / PASSWORD_FILE)) if cluster.plan.secure else ()
     return Nodes(cluster.plan.cluster_id, folders, users)

@@ -1,11 +1,16 @@
-"""Plans a recovery: the metadata with which a new quorum begins. Pure.
+"""Computes the metadata with which a new controller quorum begins after the old one is lost.
 
-The term and the index of the new log are far above all that were seen. The lost voters never reach
-them, so a broker that has seen the new quorum refuses the old one. Each block of producer ids and
-each broker epoch takes one index of the log. The index therefore also bounds those that are in use.
+This is the planning step of `ottla recover`, and does no I/O. Its inputs are the surviving
+controllers (*voters*) and the brokers' *inventories*, which list each broker's logs and its copies
+of the metadata.
+
+The term and the index of the new Raft log are far above all that the inputs contain. The old voters
+never reach them if they return, so a broker that has seen the new quorum refuses the old one. The
+old quorum used one log index for each broker epoch and for each block of producer ids. The new
+index is therefore also an upper bound for the epochs and the blocks that are in use.
 
 Every broker is fenced and gets a new broker epoch. A broker that kept running is refused before it
-receives any metadata, and starts again as a new incarnation.
+receives any metadata, and must register again.
 """
 
 from __future__ import annotations
@@ -52,7 +57,11 @@ from storage.producers.state import MIRRORED_ID_MIN
 TERM_STEP: Final = 1_000_000
 INDEX_STEP: Final = RECOVERY_INDEX_STEP
 LEVEL_WITHOUT_METADATA: Final = Level.ACCESS_CONTROL
-"""The last level of the releases whose brokers keep no copy. They can still run the cluster."""
+"""The `metadata.version` to use if no copy of the metadata is found.
+
+It is the highest version of the releases whose brokers keep no copy, so those releases can still
+run the recovered cluster.
+"""
 _TIMESTAMP_MAX: Final = 253_402_300_799_000
 
 
@@ -136,11 +145,13 @@ def plan_recovery(
     )
     state = ClusterState()
     for record in states[0].to_records():
-        if not isinstance(record, ReplicaDirectory):  # the log may have moved since
+        # Drop the recorded directories, because a log may have moved since.
+        if not isinstance(record, ReplicaDirectory):
             state.replay(record)
     for record in (
         *_fenced_registrations(states[0], inventories, brokers, index),
-        # Goals may have been withdrawn after this metadata.
+        # Withdraw the placement goals, such as drains. An operator may have withdrawn them after
+        # this metadata was written.
         *(replace(goal, state=GoalState.WITHDRAWN) for goal in states[0].active_goals()),
         *_topic_records(states[0], topics, timestamp_ms),
         *_mirror_records(states[0], topics),
@@ -189,8 +200,10 @@ def _newest_first(
 ) -> list[MetadataSource]:
     """Sort the sources so that the newest metadata comes first.
 
-    The positions of two quorums cannot be compared. A quorum that was formatted after the loss, and
-    does not know the brokers' data, therefore comes last, even if an empty broker has joined it.
+    Sources are ordered by controller epoch and offset, but these are comparable only within one
+    quorum. An operator may have formatted a new, empty quorum after the loss. A source that
+    contains none of the brokers' topics or directories therefore comes last. Brokers without logs
+    are left out of this test, because such a broker may have joined the empty quorum.
     """
     with_logs = [inventory for inventory in inventories if inventory.logs] or inventories
     directory_ids = {
@@ -235,8 +248,10 @@ def _classify_brokers(
 
 
 def _has_all_directories(inventory: Inventory, newest: ClusterState) -> bool:
-    """Whether a broker has all directories that the metadata names, and no older copies of them
-    (SAFETY.md, rule 21)."""
+    """Whether the inventory covers all log directories that the metadata lists for the broker.
+
+    It does not if a directory is missing or was restored from an older copy (SAFETY.md, rule 21).
+    """
     known = newest.brokers.get(inventory.node_id)
     return known is None or (
         set(known.directory_ids) <= set(inventory.directory_ids)
@@ -296,8 +311,9 @@ def _topic_records(
 def _mirror_records(newest: ClusterState, topics: Sequence[RecoveredTopic]) -> Iterator[Record]:
     """Yield the records that pause all mirror links and stop the mirroring of renamed topics.
 
-    A link's topics may have been promoted after this metadata. A link must not find a source for a
-    topic that has received another name.
+    A mirror link copies topics from another cluster. Its topics may have been promoted to ordinary,
+    writable topics after this metadata was written, so the link must not resume by itself. A topic
+    that the recovery renames must not be matched with a source topic under its new name.
     """
     yield from (replace(link, is_paused=True) for link in newest.mirror_links.values())
     for topic in topics:

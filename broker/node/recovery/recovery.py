@@ -1,4 +1,9 @@
-"""Runs a recovery: locks the folders of stopped nodes, reads them, and writes the plan to them."""
+"""Runs a recovery: locks the folders of stopped nodes, reads them, and writes the plan to them.
+
+A *recovery* (`ottla recover`) builds a new controller quorum after the old one is lost. The *plan*
+is the metadata with which the new quorum begins (plan.py). An *inventory* lists one broker's logs
+and its copies of the metadata.
+"""
 
 from __future__ import annotations
 
@@ -93,7 +98,7 @@ def read_plan(
     exported: Sequence[Inventory] = (),
     choices: OperatorChoices | None = None,
 ) -> Plan:
-    """Plan the recovery of `lock_stopped_nodes` nodes, without changing anything.
+    """Plan the recovery without changing anything. Lock the nodes with `lock_stopped_nodes` first.
 
     With `from_voters`, the plan uses a surviving controller. Otherwise it uses only the brokers.
     `exported` are the inventories of other machines. Raises ConfigError if there is nothing to
@@ -127,7 +132,10 @@ def read_plan(
 def _read_voters(
     cluster_id: str, nodes: Sequence[NodeFolders]
 ) -> tuple[list[tuple[str, StoredVoter]], list[str]]:
-    """Return each controller's name and metadata, and why any controller has no usable metadata."""
+    """Return (name, stored metadata) for each readable controller, and a list of faults.
+
+    A fault is a sentence about a folder that is damaged, empty or new.
+    """
     voters, faults = [], []
     for node in nodes:
         if (folder := node.metadata_dir) is None:
@@ -154,7 +162,7 @@ def _check_owner(vfs: Vfs, folder: str, cluster_id: str, node_id: int) -> None:
     except NewerFormat:
         raise
     except ConfigError:
-        return  # a damaged mark is replaced
+        return  # The file that names the folder's owner is damaged. The recovery replaces it.
     if mark is not None and (mark.cluster_id, mark.node_id) != (cluster_id, node_id):
         raise ConfigError(
             f"{folder} belongs to node {mark.node_id} of cluster {mark.cluster_id}; correct "

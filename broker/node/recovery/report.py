@@ -1,4 +1,8 @@
-"""Describes the plan of a recovery to the operator. Pure."""
+"""Turns the plan of `ottla recover` (plan.py) into sentences for the operator. It does no I/O.
+
+An *adopted* topic is one that no metadata contains, and that is rebuilt from the brokers' folders.
+A *stray* log is one whose folder a broker has renamed out of use.
+"""
 
 from __future__ import annotations
 

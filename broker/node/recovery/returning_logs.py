@@ -1,9 +1,13 @@
-"""Renames the logs that a recovery has adopted, before the broker opens them.
+"""Renames log folders to the names that `ottla recover` has chosen, before the broker opens them.
 
-`ottla recover` runs on the controller's machine and cannot rename a broker's folders. So the broker
-does it, when its first metadata makes it a last-known member of a partition. If the log of that
-topic id is in a stray folder, or has the topic's earlier name, it gets the name that the broker
-looks for. Each step is one rename, and the next start continues after a crash.
+A recovery rebuilds the metadata after the controllers are lost. It may rename a topic, or bring
+back a log from a *stray* folder, which a broker had renamed out of use. The command runs on the
+controller's machine and cannot rename a broker's folders, so each broker does that itself.
+
+The broker looks at the partitions that list it in `last_known_elr` in the first metadata that it
+receives. If the log with that topic id is in a stray folder or has the topic's earlier name, the
+folder gets the name that the broker expects. Each step is one atomic rename, so after a crash the
+next start continues the work.
 """
 
 from __future__ import annotations
@@ -31,9 +35,7 @@ _Partition = tuple[Uuid, int]
 def rename_logs_on_first_metadata(
     vfs: Vfs, directories: Sequence[LogDirectory], cache: MetadataCache, node_id: int
 ) -> None:
-    """Call `rename_recovered_logs` with the first metadata that has the registration of a
-    broker.
-    """
+    """Call `rename_recovered_logs` once, as soon as the metadata contains this broker."""
 
     def on_delta(_: MetadataDelta) -> None:
         if node_id in cache.state.brokers:
@@ -96,7 +98,7 @@ def _plan_renames(
     renames = []
     for key, folders in found.items():
         if any(folder.path.endswith(names.KEPT_ENDING) for folder in folders):
-            continue  # storage finds such a folder by its topic id
+            continue  # The folder was kept for an undeletion. Storage finds it by its topic id.
         if not any(folder.topic == wanted[key] and not folder.is_stray for folder in folders):
             best = max(
                 folders, key=lambda folder: (not folder.is_stray, _bytes_in(vfs, folder.path))

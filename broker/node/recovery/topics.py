@@ -1,12 +1,17 @@
-"""Decides which topics a recovered cluster has, with which names and replicas. Pure.
+"""Decides which topics a cluster has after `ottla recover`, with which names and replicas.
 
-A topic is identified by its id. It comes from the newest metadata; else, if a broker has a log of
-it, from older metadata; else it is *adopted* from its logs alone. No log with records is left
-without a partition, unless the metadata says that its topic was deleted.
+The module does no I/O. Its inputs are the surviving copies of the metadata and the brokers'
+*inventories*, which list their logs. A log is *stray* if its broker has renamed the folder out of
+use (set it aside), and *in use* otherwise.
 
-No partition gets a leader, an ISR or eligible replicas, since the metadata may be old. Its replicas
-are last-known members, so the controller elects the longest log once all have reported
-(controller/partitions/elections.py).
+A topic is identified by its id. Its definition comes from the newest metadata. If that lacks the
+topic but a broker has a log of it, the definition comes from older metadata. If no metadata has it,
+the topic is *adopted*: it is rebuilt from its logs alone. Every log with records gets a partition,
+unless the metadata says that its topic was deleted.
+
+No partition gets a leader, an ISR or eligible leader replicas, since the metadata may be old. The
+replicas are put in `last_known_elr` instead. The controller then waits until all of them have
+reported their log ends, and elects the longest log (controller/partitions/elections.py).
 """
 
 from __future__ import annotations
@@ -24,12 +29,14 @@ from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 
 LEADER_EPOCH_STEP: Final = 100_000
-"""How far a recovery raises the highest known epoch. Clients and unread logs may know later epochs.
+"""How far a recovery raises the highest known leader epoch.
+
+The step is large, because clients and the logs that were not read may have seen later epochs.
 """
 LEADER_EPOCH_MAX: Final = 1 << 30
 """The exclusive upper bound of a valid leader epoch.
 
-No checksum covers the epoch in a batch, so a higher epoch counts as damage.
+No checksum covers the epoch in a batch, so a higher epoch is taken to be corrupt and is ignored.
 """
 UNLIMITED_RETENTION: Final = {
     "cleanup.policy": "delete",
@@ -54,6 +61,7 @@ class RecoveredTopic:
     """The topic's logs, each with the id of its broker."""
     undeleted_partition_count: int = 0
     earlier_name: str | None = None
+    """The topic's original name, if it was renamed because another topic keeps that name."""
     partitions: tuple[PartitionMetadata, ...] = ()
 
     @property
@@ -97,7 +105,7 @@ def recover_topics(
         if topic.topic_id in preferred and topic.name.endswith(_recovered_suffix(topic)):
             topic.name = topic.name.removesuffix(
                 _recovered_suffix(topic)
-            )  # from an earlier recovery
+            )  # an earlier recovery added this suffix
             if is_internal_topic(states[0], topic.name):
                 topic.internal = True
                 topic.settings = settings_of(topic.name, len(_known_replica_ids(topic)))
@@ -134,7 +142,9 @@ def _collect_topics(
         is_in_use = active_broker_ids and active_broker_ids >= brokers.read.intersection(
             deleted.broker_ids
         )
-        if is_in_use and deleted.undeletion is not None:  # it may have been undeleted since
+        # All brokers that were read still use the logs, so the topic may have been undeleted after
+        # this metadata was written.
+        if is_in_use and deleted.undeletion is not None:
             partitions = states[0].deleted_partitions[deleted.topic_id]
             topics[deleted.topic_id] = RecoveredTopic(
                 deleted.topic_id,
@@ -172,9 +182,12 @@ def _resolve_name_conflict(
 
     The others get a new name if they may have records, and are dropped otherwise.
 
-    The topic that more brokers use is the later one: a broker that was away keeps a deleted topic.
-    But if the brokers set a topic aside as a whole, and its successor is empty, clients have only
-    created the name again after the accident.
+    Usually one topic was deleted and its name was used again. Only a broker that was down at the
+    time still has the deleted topic, so the topic that more brokers use wins.
+
+    There is one exception: the winner is empty, and at least as many brokers have stray logs of
+    another topic with records. Clients have then only created the name again after the metadata was
+    lost, and the topic with the records wins. A `preferred` topic wins in any case.
     """
     if len(topics) == 1:
         return topics
@@ -269,18 +282,19 @@ def _recover_partitions(
 
 
 def _brokers_with_logs(logs: Sequence[tuple[int, FoundLog]], replicas: Collection[int]) -> set[int]:
-    """Return the brokers whose logs count.
+    """Return the brokers whose logs take part in the partition's election.
 
-    A stray log on a broker that is not a replica counts as moved away if a log in use is at least
-    as recent.
+    A stray log on a broker that is not a replica is left out if a log in use has at least the same
+    leader epoch. Such a log is probably the remainder of a replica that was moved to another
+    broker.
     """
-    in_use = [log.leader_epoch for _, log in logs if log.has_records and not log.is_stray]
+    epochs_in_use = [log.leader_epoch for _, log in logs if log.has_records and not log.is_stray]
     return {
         broker_id
         for broker_id, log in logs
-        if not (log.is_stray and replicas and in_use)
+        if not (log.is_stray and replicas and epochs_in_use)
         or broker_id in replicas
-        or log.leader_epoch > max(in_use)
+        or log.leader_epoch > max(epochs_in_use)
     }
 
 

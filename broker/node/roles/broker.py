@@ -1,4 +1,11 @@
-"""Starts, serves and stops the broker of a node."""
+"""Starts, serves and stops the broker of a node.
+
+`Node` (broker/node/node.py) calls `logs`, `open_broker` and `serve_clients`, in this order.
+
+A broker is *confirmed* while the controller or the other brokers promise that nobody has replaced
+it (broker/confirmation). Without that promise, the *gate* delays or refuses client requests. A
+broker that is cut off from the cluster is *isolated*, and refers its clients to other brokers.
+"""
 
 from __future__ import annotations
 
@@ -46,6 +53,7 @@ from storage.work_counts import WorkCounts
 logger = logging.getLogger(__name__)
 
 DRAIN_WITHOUT_QUORUM_MS_MAX = 300
+"""How long a stopping broker waits for open requests if it could not hand over its leaderships."""
 
 
 class BrokerRole:
@@ -106,8 +114,8 @@ class BrokerRole:
         settings = self._parts.settings
         cache = self._cache
         cache.controller_epoch = self._copy_writer.controller_epoch_min
-        # Subscribe before the replicas do, which would create empty logs in place of the returning
-        # logs.
+        # Subscribe before the replicas do. Otherwise they would create empty logs under the names
+        # to which the logs of recovered topics are about to be renamed.
         rename_logs_on_first_metadata(self._parts.vfs, logs.directories, cache, settings.node_id)
         broker = Broker(settings, logs, cache, self._parts.clock, tls)
         internal.proof.states.append(lambda: cache.state)
@@ -273,13 +281,15 @@ class BrokerRole:
         self._parts.readiness.stage = STOPPING_STAGE
         logger.info("draining")
         if broker.audit is not None:
-            await broker.audit.flush()  # while the broker leads a partition of its topic
+            # Flush before the handover, while this broker still leads a partition of the audit
+            # topic.
+            await broker.audit.flush()
         if broker.archive is not None:
             await broker.archive.flush()
         timeout_ms = self._parts.settings.control.shutdown_ms_max
         handed_over = await broker.client.controlled_shutdown(timeout_ms)
-        # Without a quorum, the other brokers are stopping too, so waiting requests will not be
-        # confirmed.
+        # If the handover failed, the whole cluster is probably stopping. Waiting requests would
+        # never be acknowledged, so the drain is short.
         await server.close(None if handed_over else DRAIN_WITHOUT_QUORUM_MS_MAX)
 
     def _watch_load(self, group: asyncio.TaskGroup, services: BrokerServices) -> None:
@@ -353,7 +363,10 @@ class BrokerRole:
 
 
 def _on_refusals(server: Server) -> None:
-    """Make each consumer fetch again, so that the gate checks all partitions of its session."""
+    """Make each consumer fetch again when the requests that the gate refuses may have changed.
+
+    The gate then checks all partitions of each fetch session.
+    """
     resolved.invalidate()
     server.end_waits()
 
@@ -365,7 +378,8 @@ def _on_isolation(server: Server, broker: Broker) -> None:
     """
     if not broker.confirmation.is_isolated:
         return
-    # The delay lets the requests in the gate, and each consumer's next fetch, get their referral.
+    # The delay lets the broker first refer its clients to other brokers: in the responses to the
+    # requests that wait in the gate, and to each consumer's next fetch.
     reasons = dict.fromkeys(server.sessions(), UNCONFIRMED)
     asyncio.get_running_loop().call_later(CLOSE_DELAY_MS / 1000, server.disconnect, reasons.get)
 

@@ -1,4 +1,9 @@
-"""Prepares the metadata folder of a node's controller, and runs its voter and its service."""
+"""Prepares the metadata folder of a node's controller, and runs its voter and its service.
+
+The *voter* is this node's member of the controllers' Raft group, the quorum. The *service* handles
+the brokers' requests. The folder's *mark* (`MARK_NAME`) is the file that names its cluster and
+node, and the *journal* is the Raft log.
+"""
 
 from __future__ import annotations
 
@@ -137,7 +142,9 @@ class ControllerRole:
         service.disk_problems = disk.problems
         self._parts.metrics.add_disks(disk.headroom)
         try:
-            if auto_join is None:  # a script may read the command from the first line of the output
+            # Check before anything else is printed, because a script may read the command that adds
+            # this voter from the first line of the output.
+            if auto_join is None:
                 await self._advice.check_voter(quorum)
             self._parts.start(group, quorum.run())
             self._parts.start(group, self._advice.watch_voter(quorum))
@@ -156,7 +163,9 @@ class ControllerRole:
     def _join_policy(
         self, users: list[metadata_pb2.ScramCredentialRecord], has_broker_data: bool
     ) -> tuple[JoinPolicy, list[metadata_pb2.ScramCredentialRecord]]:
-        """Return whether a new cluster may be created, and that cluster's first users.
+        """Return whether this controller may create a new cluster, and that cluster's first users.
+
+        A `JoinPolicy` with a text forbids the creation, and the text gives the reason.
 
         `users` are the users that --format has stored.
         """
@@ -172,9 +181,11 @@ class ControllerRole:
         return JoinPolicy(), users
 
     async def _watch_folder(self, folder: str, quorum: RaftMetadataLog) -> None:
-        """Keep the ballast and the other voters' mount points stored, and report a removed folder.
+        """Check the metadata folder periodically, and report a problem if it has been removed.
 
-        Writes to a removed journal succeed, so the quorum itself notices nothing.
+        Writes to a deleted journal file still succeed, so the quorum itself would notice nothing.
+        Each check also stores the other voters' mount points, and refills the ballast: filler files
+        that are deleted when an essential write finds the disk full.
         """
         while True:
             with contextlib.suppress(OSError):
@@ -226,7 +237,8 @@ class ControllerRole:
         except DamagedVoter as error:
             raise ConfigError(self._advice.damage_message(error)) from None
         except NewerFormat:
-            if self._is_only_controller:  # a flipped bit in the version looks the same
+            # A damaged version number looks like the format of a newer release.
+            if self._is_only_controller:
                 logger.error(
                     "if no newer release has run here, the file that the next line names is "
                     "damaged: move it away, %s",
@@ -240,7 +252,9 @@ class ControllerRole:
             elif error.errno == errno.EIO and self._is_only_controller:
                 remedy = "name an empty folder on a working disk in metadata.log.dir, then "
                 remedy += self._advice.replacement()
-            else:  # an empty mount point often belongs to root
+            # The disk may not be mounted. An empty mount point often belongs to root, and is not
+            # writable.
+            else:
                 remedy = self._advice.missing_mount() or remedy
             raise ConfigError(
                 f"{folder} cannot be written to ({error.strerror or error}); {remedy}"

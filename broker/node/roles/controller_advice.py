@@ -1,7 +1,8 @@
-"""The remedies of a controller that depend on the state of the other controllers.
+"""Tells the operator how to repair a controller, depending on the state of the other controllers.
 
-A controller that cannot start asks the others too, before it exits. So it prints the steps that a
-running controller would report.
+A *remedy* is the list of steps that solve a problem. The right steps depend on the others, for
+example on whether they still have a majority. A controller that cannot start also queries the
+others before it exits, so its error has the same steps that a running controller would report.
 """
 
 from __future__ import annotations
@@ -50,7 +51,10 @@ class ControllerAdvice:
     # While the controller runs
 
     def problems(self, general: Iterable[Problem]) -> Iterator[Problem]:
-        """Yield the problems found here, and those of `general` that they do not explain."""
+        """Yield the problems that this class has found, and then the controller's `general`
+        problems. If this controller is known not to be a voter, the general problems about
+        membership are left out.
+        """
         yield from filter(None, (self._non_voter_problem, self._folder_removed_problem))
         for problem in general:
             if self._non_voter_problem is None or problem.kind not in _MEMBERSHIP_PROBLEM_KINDS:
@@ -63,7 +67,9 @@ class ControllerAdvice:
             await self.check_voter(quorum)
 
     async def check_voter(self, quorum: RaftMetadataLog) -> None:
-        """Find out why the quorum does not count this controller, and print each new remedy."""
+        """Find out why this controller is not a voter of the quorum, and log the remedy if it has
+        changed.
+        """
         problem = None
         if quorum.as_non_voter() is not None:
             others = await quorum.query_other_controllers()
@@ -77,7 +83,9 @@ class ControllerAdvice:
                 await asyncio.to_thread(print, problem, flush=True)
 
     async def on_folder_checked(self, quorum: RaftMetadataLog, *, exists: bool) -> None:
-        """Begin or end the problem that the files of the running controller were removed."""
+        """Report that the running controller's files were removed, or clear that report if
+        `exists`.
+        """
         if exists:
             self._folder_removed_problem = None
             return
@@ -93,7 +101,7 @@ class ControllerAdvice:
     # If the controller cannot start. These methods block for a few seconds at most.
 
     def replacement(self) -> str:
-        """Return the remedy for files that cannot be used."""
+        """Return, as text, the steps that replace this controller's unusable metadata files."""
         steps = remedies.replacement_steps(
             self._own_controller, self._query_other_controllers(), is_running=False
         )
@@ -106,7 +114,10 @@ class ControllerAdvice:
         return f"{error}; {self.replacement()}"
 
     def no_metadata_message(self) -> str:
-        """Return the exit message for an empty folder that no flag or setting explains."""
+        """Return the exit message for an empty metadata folder.
+
+        It applies if the node was started without --initialize, --join or auto-join.
+        """
         own, others = self._own_controller, self._query_other_controllers()
         cause = f"{own.folder} holds no metadata of a controller"
         node_ids = [own.node_id]
@@ -140,7 +151,7 @@ class ControllerAdvice:
             return ""
         _, *steps = remedies.mount_steps(
             self._own_controller.node_id, mount_point
-        )  # the node is stopping
+        )  # skip the step that stops the node, which is exiting anyway
         return f"no disk is mounted at {mount_point}; {remedy_text(steps)}"
 
     def _query_other_controllers(self) -> Statuses:

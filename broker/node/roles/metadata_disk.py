@@ -1,7 +1,8 @@
 """Watches the free space on the disk of a controller's metadata folder.
 
-Clients reach only brokers, and through them the active controller. The active controller therefore
-also reports the disks of the other controllers that have no broker.
+Clients can query only brokers and, through a broker, the active controller. Nobody would see the
+warning of a standby controller whose node is no broker. The active controller therefore collects
+and reports the warnings of those controllers too.
 """
 
 from __future__ import annotations
@@ -22,8 +23,10 @@ CHECK_SECONDS: Final = 5.0
 
 
 class MetadataDisk:
-    """Measures the disk of `folder`. If one of the node's `log_dirs` is on it, the broker reports
-    the disk instead.
+    """Measures the disk that contains `folder`.
+
+    If one of the node's `log_dirs` is on the same disk, this class reports nothing, because the
+    broker already reports that disk.
     """
 
     def __init__(self, node_id: int, folder: str, log_dirs: Sequence[str], vfs: Vfs) -> None:
@@ -49,7 +52,11 @@ class MetadataDisk:
             await asyncio.sleep(CHECK_SECONDS)
 
     def measure(self) -> None:
-        """Measure the disk once. Blocks. The voter itself reports a disk that fails."""
+        """Measure the disk once.
+
+        This call blocks on disk I/O. Errors are ignored, because the Raft log's code reports a disk
+        that fails.
+        """
         vfs, folder = self._vfs, self._folder
         measured = []
         with contextlib.suppress(OSError):
@@ -63,7 +70,7 @@ class MetadataDisk:
         return self._measured
 
     def problems(self) -> Iterator[Problem]:
-        """Yield a warning for each metadata disk that is low."""
+        """Yield a warning for each metadata disk that is low on free space."""
         yield from self._own_problems()
         yield from self._other_controllers_problems
 

@@ -61,11 +61,14 @@ class NodeParts:
         self.on_broker: Callable[[RunningBroker], None] = lambda broker: None
         """Called once, before the broker serves clients."""
         self.scrub_voter: Callable[[], Awaitable[None]] | None = None
-        """Scrubs the voter's files. It is None unless the node is a controller."""
+        """Checks the controller's Raft files for damage.
+
+        It is None unless the node is a controller.
+        """
         self.admits_call: CallFilter | None = None
         """Decides which calls the internal listener accepts. Only a test sets it."""
         self.wrap_handlers: Callable[[Sequence[Handler]], Sequence[Handler]] = lambda found: found
-        """Returns the handlers that the broker uses. Only a test sets it."""
+        """Wraps or replaces the broker's request handlers. Only a test sets it."""
         self.has_controller: Callable[[], bool] = lambda: True
         """Returns False while a role that has started finds no active controller."""
         self.on_reload: Callable[[NodeSettings], None] = lambda settings: None
@@ -87,7 +90,7 @@ class NodeParts:
     def _problems(self) -> Iterator[Problem]:
         for certificate in self.certificates:
             yield from certificate.problems()
-        if self._has_reload_failed:  # the error can quote a secret, so only the log has it
+        if self._has_reload_failed:  # The error may quote a secret, so it appears only in the log.
             text = "correct the error that its log names, and send the node SIGHUP again"
             yield Problem.with_steps(
                 ProblemKind.BACKGROUND_WORK_FAILS,

@@ -1,4 +1,8 @@
-"""The file in which a controller keeps the cluster's time, so that a start notices a jump.
+"""The file in which a controller stores the cluster's time across restarts.
+
+At its start, the controller compares the stored time with its machine's clock. A large difference
+is a *jump*. Retention and expiry ignore a jump until a waiting time has passed or an operator
+confirms it. The file contains the fields of `ClusterTime`:
 
     timestamp_ms  int64
     has_majority  int8
@@ -6,7 +10,8 @@
     wait_ms       int64
     crc           uint32   CRC-32 of the fields before it
 
-All numbers are big-endian. An outdated file only lengthens a wait.
+All numbers are big-endian. An outdated file is safe: it only makes the cluster wait longer before
+it accepts the clock.
 """
 
 from __future__ import annotations
@@ -37,9 +42,10 @@ class TimeFile:
         self._path = f"{folder}/{TIME_FILE_NAME}"
 
     def load(self) -> ClusterTime | None:
-        """Return the stored time, or None if there is no file. Blocks.
+        """Return the stored time, or None if there is no file. This call blocks on disk I/O.
 
-        A damaged file results in time 0, which confirms no time at all.
+        If the file is damaged, the result is time 0. Any clock then looks like a jump, and must be
+        confirmed again.
         """
         try:
             data = read_file(self._vfs, self._path)
@@ -54,7 +60,7 @@ class TimeFile:
         return ClusterTime(0)
 
     def save(self, time: ClusterTime) -> None:
-        """Write the time to the file, and only log a failure. Blocks."""
+        """Write the time to the file. A failure is only logged. This call blocks on disk I/O."""
         try:
             replace_file(self._vfs, self._path, _encode(time))
         except OSError as error:

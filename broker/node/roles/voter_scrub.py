@@ -1,7 +1,9 @@
 """Schedules the checks of a controller's files (controller/quorum/voter_files.py).
 
-The files are small, so a check each minute costs little. It needs no stored position, and no
-command has to reach a controller that is not also a broker.
+A *scrub* reads the Raft files of this controller (a *voter*), and rewrites those that are damaged.
+The files are small, so a complete scrub each minute costs little. Unlike a broker's scrub, it
+therefore stores no progress. An operator also never has to request one, which would be impossible
+on a controller that is not also a broker.
 """
 
 from __future__ import annotations
@@ -23,7 +25,8 @@ if TYPE_CHECKING:
 STATE_NAME: Final = "voter.damage"
 """The file that records damage. It is written only after damage is found.
 
-The name is not `scrub.state`, because a log directory may be the same folder.
+The name is not `scrub.state`, because the metadata folder may also be a log directory, which has a
+file of that name.
 """
 INTERVAL_MS_MAX: Final = 60_000
 REWRITE_MS_MAX: Final = 10_000

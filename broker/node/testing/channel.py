@@ -1,4 +1,8 @@
-"""The node's end of the control channel. ottla/tools/local/control.py describes the protocol."""
+"""The node's end of the Unix socket on which a test sends commands (`--test-control`).
+
+ottla/tools/local/control.py describes the protocol. A *persistent* command, such as an injected
+fault, is stored in a file (`KEPT_FILE`), so that the node applies it again after a restart.
+"""
 
 from __future__ import annotations
 

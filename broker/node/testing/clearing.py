@@ -1,7 +1,7 @@
-"""The commands behind `Cluster.reset`, and behind the clean-up between tests.
+"""The commands with which `ottla.testing.Cluster` empties a cluster: at `reset`, and between tests.
 
 They write the same commands and records as the requests of an administrator, so their effects
-survive restarts and failovers. They need no rights, and each is safe to repeat.
+survive restarts and failovers. They bypass the ACLs, and each is safe to repeat.
 """
 
 from __future__ import annotations
@@ -48,10 +48,12 @@ def hold_clients(node: ControlledNode, on: bool) -> None:
 
 
 async def renew_topics(node: ControlledNode, names: Sequence[str]) -> list[str]:
-    """Replace topics by empty ones with the same replicas and settings. Run in one node.
+    """Replace topics by empty ones with the same replicas and settings. A test runs this command in
+    only one node.
 
-    Returns the names of those that were replaced. A topic stays if it is protected, if a replica is
-    missing, or if a mirror or an archive follows it.
+    Returns the names of those that were replaced. A topic is not replaced if it is protected
+    against deletion, or if a replica is out of sync. No topic is replaced if the cluster has a
+    mirror link or an archive.
     """
     broker = broker_of(node).broker
     metadata, client = broker.services.metadata, broker.client
@@ -83,7 +85,10 @@ async def renew_topics(node: ControlledNode, names: Sequence[str]) -> list[str]:
 async def clear_metadata(
     node: ControlledNode, keep_topics: Sequence[str], users: Sequence[str]
 ) -> None:
-    """Reset the metadata, and return when all brokers have applied the changes. Run in one node."""
+    """Reset the metadata, and return when all brokers have applied the changes. A test runs this
+    command in only one node. `users` is an earlier result of `read_users`, and lists the
+    credentials to restore.
+    """
     broker = broker_of(node).broker
     kept = {*keep_topics, node.parts.settings.audit.topic or ""}
     async with time_limited("clear the metadata"):
@@ -97,7 +102,8 @@ async def clear_metadata(
             _delete_tokens(broker),
             _clear_accounts(broker),
         )
-        # A client may have asked for a topic just before it was held.
+        # Delete again, because a client may have caused a topic's automatic creation just before
+        # `hold_clients` began to delay its requests.
         await _delete_topics(broker, kept)
 
 

@@ -1,4 +1,7 @@
-"""The commands behind a test's helpers for records and groups (ottla/testing/helpers.py)."""
+"""The commands with which a test inspects a node's records, consumers and group members.
+
+The helpers in ottla/testing/helpers.py send them through the control channel (channel.py).
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,11 @@ def end_offsets(node: ControlledNode) -> list[tuple[str, str, int, int]]:
 
 
 def fingerprint(node: ControlledNode) -> list[int]:
-    """Return numbers that change with the metadata, each record, and a member's disconnect."""
+    """Return numbers by which a test can tell whether anything has happened on this broker.
+
+    They change when the metadata changes, a record is appended or committed, or a group member
+    disconnects.
+    """
     if node.running is None:
         return []
     broker = node.running.broker

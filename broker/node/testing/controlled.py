@@ -1,4 +1,10 @@
-"""A node under the control of a test, with its group members and its clock."""
+"""A node under the control of a test, with its group members and its clock.
+
+`ControlledNode` is the object that every test command receives (channel.py). A test can make the
+cluster's time *jump* forward, so that timeouts expire without waiting (time_jumps.py). The other
+classes here observe client requests, so that the commands know which clients are still connected
+and which topics they use.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +37,8 @@ if TYPE_CHECKING:
     from broker.node.roles.parts import RunningBroker
 
 MEMBERS_MAX: Final = 100_000
-"""The most members that are tracked. Beyond this, the longest silent member counts as disconnected.
+"""The most members that are tracked. Beyond this, the member that has been silent longest is
+treated as disconnected.
 """
 _GROUP_MEMBER_APIS: Final = frozenset(
     {
@@ -45,14 +52,15 @@ _GROUP_MEMBER_APIS: Final = frozenset(
 )
 _TOPIC_LOOKUP_APIS: Final = frozenset({ApiKey.METADATA, ApiKey.LIST_OFFSETS})
 TOPICS_MAX: Final = 10_000
-"""The most topic names that are noted for one connection."""
+"""The most topic names that are stored for one connection."""
 T = TypeVar("T")
 
 
 class MemberConnections:
     """Tracks the connection on which each group member sent its latest request.
 
-    A connected member would send heartbeats while time passes.
+    A time jump must not expire a member that is still connected, because the member would have sent
+    heartbeats if the time had really passed.
     """
 
     def __init__(self) -> None:
@@ -83,7 +91,10 @@ class MemberConnections:
 
 
 class LookedUpTopics:
-    """The topics that each open connection has looked up. A consumer may not fetch all of them."""
+    """The topics that each open connection has looked up with Metadata or ListOffsets.
+
+    A consumer may have a position in such a topic without fetching from it.
+    """
 
     def __init__(self) -> None:
         self._topics: dict[str, set[str]] = {}
@@ -132,7 +143,9 @@ class _ObservedHandler(LazyHandler):
 
 
 class ShareLockClock(SystemClock):
-    """A clock whose monotonic time includes all jumps, so that locks expire. It never goes back.
+    """The clock of share groups in a test, which lets a time jump expire the locks on records.
+
+    Its monotonic time includes all jumps, and never goes back.
 
     Wall time stays real, because share partitions compare it with the timestamps of records.
     """

@@ -1,4 +1,9 @@
-"""Makes the disks of a node slow or full, on a test's command."""
+"""Makes the disks of a node slow or full, on a test's command.
+
+Each command carries the complete list of the cluster's current faults, so a fault that is missing
+from the list has ended. A fault's `HitCounter` is shared with the test through a file, and tells
+whether the fault is still active.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +22,10 @@ _POLL_SECONDS: Final = 0.02
 
 
 def slow_disks(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> None:
-    """Slow exactly these disks down. Each fault has an `id`, a `node` and `seconds`."""
+    """Replace the slow-disk faults by `faults`.
+
+    Each has an `id`, a `node` and a delay in `seconds`.
+    """
     disk = node.state(FaultyDisk)
     disk.delays = [
         (HitCounter(node.folder, fault["id"]), fault["seconds"])
@@ -27,14 +35,18 @@ def slow_disks(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> Non
 
 
 def full_disks(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> None:
-    """Fill exactly these disks. Each fault has a `node`."""
+    """Make the disks of the nodes in `faults` appear full, and all others not.
+
+    Each fault has a `node`.
+    """
     disk = node.state(FaultyDisk)
     was_full = disk.is_full
     disk.is_full = any(fault["node"] == node.parts.settings.node_id for fault in faults)
     if was_full and not disk.is_full and node.running is not None:
         for directory in node.running.logs.directories:
             if not directory.offline:
-                directory.free_space.retry_now()  # else the next test would find the disk full
+                # Check the space again at once, or the next test would find the disk full.
+                directory.free_space.retry_now()
 
 
 class FaultyDisk(OsVfs):
@@ -67,14 +79,18 @@ class FaultyDisk(OsVfs):
             return
         for counter, seconds in self.delays:
             deadline = time.monotonic() + seconds
-            # A loop that waits here cannot receive the command that ends the fault.
+            # Poll the shared counter. If this thread is the event loop, it cannot receive the
+            # command that ends the fault while it sleeps.
             while counter.is_open() and (left := deadline - time.monotonic()) > 0:
                 time.sleep(min(left, _POLL_SECONDS))
         if needs_space and self.is_full:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), path)
 
     def _is_in_log_directory(self, path: str) -> bool:
-        """Whether the innermost of the node's folders around `path` is a log directory."""
+        """Whether `path` belongs to a log directory and not to the metadata folder.
+
+        One may be nested in the other, so the innermost enclosing folder decides.
+        """
         inner = _as_prefix(path)
         enclosing = [folder for folder in (*self._logs, self._metadata) if inner.startswith(folder)]
         return max(enclosing, key=len, default="") in self._logs

@@ -1,4 +1,6 @@
-"""Creates the responses of requests that a test fails, with each error where clients expect it.
+"""Builds the error responses that a test injects (request_faults.py).
+
+Each API reports errors in different fields, and the code goes where clients expect it.
 
 The failed part of a request never reaches its handler, and so changes nothing.
 """
@@ -143,7 +145,7 @@ def _fail_topics(request: Request, code: ErrorCode, topics: set[Entity]) -> Repl
     if request.spec.api_key is ApiKey.PRODUCE:
         for part in failed:
             _note_refused_batches(replace(request, body=part), code)
-    # The rest is served first, because with acks=0 an error closes the connection.
+    # Serve the other topics first, because with acks=0 an error closes the connection.
     result = None if rest is None else replace(request, body=rest).handle()
     request.services.errors.note(request.spec.api_key, code)
     errors = [
@@ -155,7 +157,8 @@ def _fail_topics(request: Request, code: ErrorCode, topics: set[Entity]) -> Repl
 def _note_refused_batches(request: Request, code: ErrorCode) -> None:
     """Record the request's batches as refused.
 
-    Otherwise the second batch of a new producer could overtake its failed first batch.
+    Otherwise a new producer's second batch could be accepted before the retry of its failed first
+    batch, and the records would be out of order.
     """
     refused, now_ms = request.services.refused_batches, request.services.clock.now_ms()
     for topic in request.body.topic_data:
@@ -200,7 +203,8 @@ async def _fail_metadata(request: Request, code: ErrorCode, topics: set[Entity])
         result = await result
     assert result is not None
     encoded = bytearray()
-    result.encode_into(encoded, request.version)  # other requests share `result`
+    # Change only a copy, because other requests share `result`.
+    result.encode_into(encoded, request.version)
     response = MetadataResponse.decode(bytes(encoded), request.version)
     for topic in response.topics:
         if topic.name in topics or topic.topic_id in topics:

@@ -1,8 +1,10 @@
 """Delays clients' requests while a test replaces topics, so that they see one atomic change.
 
-A running service would otherwise find its topic missing. It would create the topic with default
-settings, or join its group and receive no partitions. Produce and Fetch are not held: they create
-nothing, and a client that receives an error from them asks for metadata, which waits.
+A test's reset deletes topics and creates them again. An application under test that keeps running
+would otherwise find its topic missing in between. It would create the topic with default settings,
+or join its group and receive no partitions. Produce and Fetch are not delayed, because they create
+nothing. A client that receives an error from them sends a Metadata request, and that request is
+delayed.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Network partitions: cuts this node off from other nodes, so that they seem silent.
+"""Simulates network partitions for tests: traffic from the nodes on the other side is dropped.
+
+In this file, a *partition* is a split of the network, not a part of a topic. A node on the other
+side is *cut off*. Its connections stay open but deliver nothing. An incoming connection is
+attributed to a node by the user agent of its calls.
 
 `install` replaces the few functions through which a node connects to others, so that the rest of
 the server knows nothing of partitions. README.md lists them. A connection that has lost bytes
@@ -27,7 +31,9 @@ from controller.quorum.messages import Message
 from ottla.core.addresses import Address
 
 _SILENT_SECONDS_MAX: Final = 20.0
-"""After this time the kernel ends a connection that is really silent (internal/silence.py)."""
+"""A silenced connection is closed after this time, as the kernel would close a really silent one
+(broker/rpc/silence.py).
+"""
 _KEEPALIVE_SECONDS: Final = (channels.KEEPALIVE_MS + channels.PING_MS_MAX) / 1000
 """After this time gRPC ends a silent call."""
 _POLL_SECONDS: Final = 0.1
@@ -35,7 +41,10 @@ _DISCARD_BUFFER: Final = memoryview(bytearray(16 * 1024))
 
 
 def partitions(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> None:
-    """Apply exactly these partitions. Each has two `sides`, and the internal `ports` by node."""
+    """Replace the network partitions by `faults`.
+
+    Each fault has `sides`, two lists of node ids, and `ports`, the internal port of each node.
+    """
     cut = {
         other: fault["ports"][str(other)]
         for fault in faults
@@ -48,38 +57,39 @@ def partitions(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> Non
 
 def install(node: ControlledNode, replace: Callable[[Any, str, Any], None] = setattr) -> None:
     """Make all connections of this process obey the partitions. Call it before the node starts."""
-    callers = node.state(NetworkPartitions)
+    network_partitions = node.state(NetworkPartitions)
     agent = _user_agent(node.parts.settings.node_id)
 
     def request_headers(path: str, authority: str, *, tls: bool) -> Any:
         return (*status.request_headers(path, authority, tls=tls), ("user-agent", agent))
 
     async def open_connection(host: str, port: int) -> Any:
-        while port in callers.ports.values():  # noqa: ASYNC110 - as TCP repeats its first packet
+        while port in network_partitions.ports.values():  # noqa: ASYNC110 - as TCP repeats its first packet
             await asyncio.sleep(_POLL_SECONDS)
         return await asyncio.open_connection(host, port)
 
     class CutListener(RaftListener):
         def _is_current(self, link: Any) -> bool:
-            return link.peer_id not in callers.ports and super()._is_current(link)
+            return link.peer_id not in network_partitions.ports and super()._is_current(link)
 
     options = (*channels.CHANNEL_OPTIONS, ("grpc.primary_user_agent", agent))
     replace(channels, "CHANNEL_OPTIONS", options)
     replace(dialing, "request_headers", request_headers)
     replace(fencing, "open_connection", open_connection)
     replace(raft_transport, "RaftListener", CutListener)
-    replace(raft_transport, "Peer", partial(_PartitionedPeer, callers))
+    replace(raft_transport, "Peer", partial(_PartitionedPeer, network_partitions))
 
 
 class _PartitionedPeer(Peer):
     """A Raft peer that a test can cut off.
 
-    While it is cut off, it drops messages, opens no call, and cannot prove its voter dead.
+    While it is cut off, it drops messages, opens no call, and never reports that the other
+    controller's process is gone, since a real partition would hide that too.
     """
 
-    def __init__(self, callers: NetworkPartitions, *arguments: Any) -> None:
+    def __init__(self, network_partitions: NetworkPartitions, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._callers = callers
+        self._callers = network_partitions
         self._has_lost_message = False
 
     def is_cut(self) -> bool:
@@ -133,7 +143,7 @@ class NetworkPartitions:
         node.parts.admits_call = self._admits
 
     def cut(self, ports: Mapping[int, int]) -> None:
-        """Silence the connections of exactly these nodes."""
+        """Cut off the nodes in `ports`, and heal the partition for all other nodes."""
         self.ports = ports
         self._cut_off_user_agents = {_user_agent(node_id) for node_id in ports}
         for silence, caller in list(self._silenced.items()):
@@ -162,7 +172,7 @@ class NetworkPartitions:
 
 
 class _DiscardingProtocol(asyncio.BufferedProtocol):
-    """Takes the transport of `connection`, and discards all that it receives.
+    """Takes over the transport of `connection`, and discards all that it receives.
 
     With `hides_end`, the calls of the connection do not learn that the caller has closed it.
     """

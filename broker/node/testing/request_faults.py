@@ -1,4 +1,8 @@
-"""Fails and delays requests. Only APIs that have a fault are intercepted."""
+"""Injects errors and delays into a broker's Kafka requests, on a test's command.
+
+A *fault* is one such order of the test. Only the APIs that have a fault are intercepted. A fault's
+`HitCounter` is shared by all nodes, and limits how many requests the fault affects.
+"""
 
 from __future__ import annotations
 
@@ -21,8 +25,9 @@ from ottla.tools.local.control import EXEMPT_CLIENT_ID, HitCounter
 class ResponseDelay:
     """Delays responses by `seconds`, from the moment at which each is ready.
 
-    The handler has run by then. Appends therefore keep their order, and no borrowed buffer is used
-    later. The connection sends its responses in order, and limits how many may wait.
+    The handler has run by then. Appends therefore keep their order, and the handler never reads a
+    request buffer that the connection has reused. The connection sends its responses in order, and
+    limits how many may wait.
     """
 
     def __init__(self, seconds: float) -> None:
@@ -32,8 +37,8 @@ class ResponseDelay:
     def hold(self, response: Reply[Response]) -> Awaitable[Response]:
         """Return an awaitable that delivers the handler's response after the delay.
 
-        A lost connection treats the delayed reply like the original: it cancels a future, and lets
-        a coroutine finish.
+        When a connection is lost, it cancels a reply that is a future, but lets a coroutine finish.
+        The result is therefore a coroutine only if `response` is one.
         """
         if isinstance(response, Coroutine):
             return self._delay_coroutine(response)
@@ -43,43 +48,47 @@ class ResponseDelay:
         else:
             ready = loop.create_future()
             ready.set_result(response)
-        late = loop.create_future()
-        late.add_done_callback(lambda _: ready.cancel())
-        ready.add_done_callback(partial(self._start_timer, late))
-        return late
+        delayed = loop.create_future()
+        delayed.add_done_callback(lambda _: ready.cancel())
+        ready.add_done_callback(partial(self._start_timer, delayed))
+        return delayed
 
     def end(self) -> None:
         """Release all responses at once."""
         self._seconds = 0
-        for late, ready in self._delayed.items():
-            _release(late, ready)
+        for delayed, ready in self._delayed.items():
+            _release(delayed, ready)
 
     async def _delay_coroutine(self, response: Coroutine[Any, Any, Response]) -> Response:
         return await self.hold(asyncio.ensure_future(response))
 
-    def _start_timer(self, late: asyncio.Future[Any], ready: asyncio.Future[Any]) -> None:
+    def _start_timer(self, delayed: asyncio.Future[Any], ready: asyncio.Future[Any]) -> None:
         if ready.cancelled():
-            late.cancel()
+            delayed.cancel()
             return
-        ready.exception()  # retrieved, so that asyncio does not log it if the client leaves
-        timer = late.get_loop().call_later(self._seconds, _release, late, ready)
-        self._delayed[late] = ready
-        late.add_done_callback(self._delayed.pop)
-        late.add_done_callback(lambda _: timer.cancel())
+        # Mark any error as retrieved, so that asyncio does not log it if the client leaves.
+        ready.exception()
+        timer = delayed.get_loop().call_later(self._seconds, _release, delayed, ready)
+        self._delayed[delayed] = ready
+        delayed.add_done_callback(self._delayed.pop)
+        delayed.add_done_callback(lambda _: timer.cancel())
 
 
-def _release(late: asyncio.Future[Any], ready: asyncio.Future[Any]) -> None:
-    if late.done():
+def _release(delayed: asyncio.Future[Any], ready: asyncio.Future[Any]) -> None:
+    if delayed.done():
         return
     if (error := ready.exception()) is not None:
-        late.set_exception(error)
+        delayed.set_exception(error)
     else:
-        late.set_result(ready.result())
+        delayed.set_result(ready.result())
 
 
 def request_faults(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> None:
-    """Apply exactly these faults. Each has an `id`, an `api`, an `error` or `seconds`, and
-    optionally a `node`, a `topic` and `times`."""
+    """Replace the request faults by `faults`.
+
+    Each has an `id`, an `api`, an `error` or `seconds`, and optionally a `node`, a `topic` and
+    `times`.
+    """
     own_faults = [
         fault for fault in faults if fault.get("node") in (None, node.parts.settings.node_id)
     ]
@@ -103,7 +112,10 @@ class _Rule:
 
 
 class RequestFaults:
-    """Applies a test's faults. A request receives the oldest matching error and delay."""
+    """Applies a test's faults.
+
+    A request gets the oldest matching error, and the oldest matching delay.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder

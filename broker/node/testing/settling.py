@@ -1,4 +1,8 @@
-"""Reports and awaits the work of a broker, so that a test's call returns after its effects."""
+"""Helpers with which a test command waits until the broker's background work has finished.
+
+A test can then check the effects of a call as soon as the call returns. The `status` command
+reports how far the broker has come.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +69,11 @@ async def time_limited(work: str) -> AsyncIterator[None]:
 
 
 async def poll_until(is_done: Callable[[], bool]) -> None:
-    """Poll, so that the broker needs no events for tests. Use it inside `time_limited`."""
+    """Wait until `is_done` returns True.
+
+    Polling spares the broker from having events just for tests. There is no time limit, so use it
+    inside `time_limited`.
+    """
     while not is_done():  # noqa: ASYNC110
         await asyncio.sleep(_POLL_SECONDS)
 
@@ -91,7 +99,9 @@ async def wait_for_coordinator(runtime: CoordinatorRuntime[Any], broker: Broker)
 
 
 async def wait_for_markers(broker: Broker) -> None:
-    """Wait for the markers of all transactions whose end is decided, but not of later ones."""
+    """Wait until the commit or abort markers are written for all transactions whose outcome is
+    decided. Transactions that are decided during the wait are not waited for.
+    """
     runtime = broker.transactions.runtime
     await wait_for_coordinator(runtime, broker)
     prepared = [

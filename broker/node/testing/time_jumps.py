@@ -1,7 +1,8 @@
-"""The commands behind `Cluster.advance`.
+"""The commands with which `ottla.testing.Cluster.advance` makes the cluster's time jump forward.
 
-`set_clock` moves the wall time. Monotonic time stays real, so the other commands shorten the
-deadlines that shall notice the jump, and run the periodic work at once.
+`set_clock` moves the wall time, but monotonic time stays real. Timeouts and periodic tasks would
+therefore not notice the jump. `expire` shortens the deadlines that the jump should affect, and
+`age_logs` runs retention and compaction at once.
 """
 
 from __future__ import annotations
@@ -37,7 +38,11 @@ def set_clock(node: ControlledNode, jumps: Sequence[Sequence[int]]) -> None:
 async def expire(
     node: ControlledNode, node_ids: Sequence[int], skipped_ms: int, heartbeats: bool
 ) -> None:
-    """Apply a jump to transactions, groups, share locks and tokens, if `node_ids` has this node."""
+    """Expire the transactions, group members, share locks and tokens that a time jump has outdated.
+
+    Does nothing unless this node is in `node_ids`. With `heartbeats`, group members that are still
+    connected do not expire.
+    """
     if node.parts.settings.node_id not in node_ids:
         return
     running = broker_of(node)
@@ -86,7 +91,7 @@ async def _remove_expired_tokens(broker: Broker) -> None:
 
 
 async def age_logs(node: ControlledNode) -> tuple[bool, bool]:
-    """Apply retention, producer expiry and compaction. It needs no other node.
+    """Apply retention, producer expiry and compaction. This works even if other nodes are down.
 
     Returns whether a log was compacted, and whether expired tombstones wait for other replicas.
     """
@@ -97,7 +102,8 @@ async def age_logs(node: ControlledNode) -> tuple[bool, bool]:
 
 
 async def _age_logs(broker: RunningBroker, timestamp_ms: int) -> tuple[bool, bool]:
-    # A pass costs a process, and no client notices whether the coordinators' logs are compacted.
+    # Do not compact internal topics. Each compaction starts a child process, and no client would
+    # notice the result.
     logs = [log for log in broker.logs.logs() if log.topic not in INTERNAL_TOPICS]
     await broker.logs.housekeeping.apply_retention()
     compacted = {log for log in logs if log.config.compacts}
