@@ -7,8 +7,10 @@ __version__ = "0.6.0"
 
 
 class _MovedModuleFinder:
-    """Finds released modules that have moved. It is the last finder, so imports of files that
-    exist never reach it."""
+    """An import hook that keeps the old import paths of moved modules working.
+
+    It is last in `sys.meta_path`, so Python only calls it for a module that has no file.
+    """
 
     @staticmethod
     def find_spec(name: str, path: object = None, target: object = None) -> ModuleSpec | None:

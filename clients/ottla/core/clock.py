@@ -4,7 +4,9 @@ Monotonic time is called `now_ms` and measures intervals. Wall time is called `t
 records contain it. The two are never mixed: a lease must not depend on a wall clock, which can be
 set back.
 
-A node does not trust the wall clock of its machine (`ClusterClock`). The purpose selects the time:
+A node does not trust the wall clock of its machine alone. `ClusterClock` compares that clock with
+the *cluster time*, which the active controller sends to the nodes. If the two disagree, the safe
+choice depends on the purpose, so there are three ways to read the wall time:
 
     clock.timestamp_ms()         for timestamps on data; if clocks disagree, the later time
     expiry_timestamp_ms(clock)   for retention and expiry; if they disagree, the earlier time
@@ -21,7 +23,9 @@ from typing import Final, NamedTuple, Protocol
 TOLERANCE_MS: Final = 5_000
 """Wall clocks agree if they differ by at most this."""
 _OVERRULE_AFTER_MS: Final = 1_000
+"""How long the machine's clock must disagree before the cluster time replaces it."""
 _SUSPEND_MS_MAX: Final = 100 * 86_400_000
+"""The largest forward jump that a suspended machine can plausibly explain."""
 _CLUSTER_TIME_AGE_MS_MAX: Final = 60_000
 _ALL_OFFSETS: Final = range(-(2**63), 2**63)
 
@@ -82,14 +86,20 @@ class ClusterTime(NamedTuple):
     has_majority: bool = False
     """Whether the time comes from the clocks of a majority of several controllers."""
     jump_ms: int = 0
-    """How far an unconfirmed clock is ahead of `timestamp_ms`. It is negative if the clock is
-    behind.
+    """How far a clock that has jumped is ahead of `timestamp_ms`, while no majority of controllers
+    confirms the jump. It is negative if that clock is behind.
     """
     wait_ms: int = 0
     """The running time after which the unconfirmed clock is accepted."""
 
 
 class _ReceivedTime(NamedTuple):
+    """The last cluster time that the node received, at the monotonic time `now_ms`.
+
+    `differs_since_ms` is when the machine's clock began to disagree, or None if it agrees.
+    `is_overruled` means that the cluster time replaces the machine's.
+    """
+
     time: ClusterTime
     now_ms: int
     differs_since_ms: int | None
@@ -144,6 +154,7 @@ class ClusterClock:
         return 0 if received is None else self.machine.timestamp_ms() - self._cluster_ms(received)
 
     def timestamp_ms(self) -> int:
+        """Return the wall time for timestamps on data."""
         machine_ms = self.machine.timestamp_ms()
         if machine_ms - self.machine.now_ms() in self._agreeing_offsets_ms:
             return machine_ms
@@ -219,7 +230,7 @@ class MovedClock(SystemClock):
         self.ahead_ms = jumps[-1].ahead_ms if jumps else 0
 
     def moved_timestamp_at(self, timestamp_ms: int) -> int:
-        """Return what this clock showed at a real time."""
+        """Return the time that this clock reported at the real time `timestamp_ms`."""
         count = bisect_left(self._jumps, timestamp_ms, key=lambda jump: jump.timestamp_ms)
         return timestamp_ms + (self._jumps[count - 1].ahead_ms if count else 0)
 
@@ -257,7 +268,8 @@ def file_timestamp_ms(clock: Clock, modified_ms: int) -> int:
 def node_timestamp_ms(clock: Clock, timestamp_ms: int) -> int:
     """Translate a client's timestamp to the time of `clock`.
 
-    A timestamp in the real future stays as it is: its client has moved its own clock too.
+    Only a `MovedClock` changes it. A timestamp that is ahead of the real time is returned
+    unchanged, because it comes from a client whose clock the test has also moved.
     """
     if isinstance(clock, MovedClock) and timestamp_ms <= client_timestamp_ms(clock):
         return clock.moved_timestamp_at(timestamp_ms)

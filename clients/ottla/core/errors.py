@@ -15,7 +15,10 @@ class OttlaError(Exception):
 
 
 class ErrorWithAdvice(OttlaError):
-    """An error with advice. `problem` is the message without it, for a caller with other advice."""
+    """An error whose message ends with advice.
+
+    `problem` is the message without the advice, so that a caller can add different advice.
+    """
 
     def __init__(self, *args: object, problem: str = "") -> None:
         super().__init__(*args)

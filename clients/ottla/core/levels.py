@@ -1,4 +1,7 @@
-"""The level of metadata.version from which a cluster has each feature.
+"""The lowest `metadata.version` at which each feature is enabled.
+
+A *level* is a value of `metadata.version`. The comments give the Ottla release that introduced each
+level.
 
 Code compares a cluster's level with these names, never with a number. controller/metadata/rules.py
 explains why levels exist, and how a release adds one. A released name never changes its number.
@@ -25,7 +28,7 @@ class Level:
     ADDRESS_QUOTAS: Final = 26
     """Quotas for addresses, and for users with long names."""
     BOUNDED_LISTS: Final = 26
-    """A setting's list has a limit, also if a change appends to it."""
+    """The length of a list setting is limited, even when a change appends to the list."""
     FEATURE_LEVELS: Final = 26
     """The features whose levels follow metadata.version are enabled."""
     KAFKA_SETTINGS: Final = 26
@@ -48,14 +51,22 @@ class Level:
     DEFAULT_MIN_ISR: Final = 27
     """The cluster always has a default of min.insync.replicas (KIP-966)."""
     DELETED_TOPICS: Final = 27
-    """The metadata remembers deleted topics, which can be undeleted. Topics can be protected."""
+    """The metadata remembers deleted topics, so that they can be brought back.
+
+    Topics can be protected against deletion.
+    """
     DEMOTED_BROKERS: Final = 27
     DIRECTORY_MARKS: Final = 27
-    """Brokers mark their log directories, and partitions wait for a missing one."""
+    """Brokers write an identifying mark to each log directory.
+
+    If a directory is missing, its partitions wait for it.
+    """
     NODE_NAMES: Final = 27
     """A new cluster requires the names of nodes in their certificates."""
     RESIGNATIONS: Final = 27
-    """Leaders resign, and replicas report slow disks and silent followers."""
+    """A leader can give up its leadership, and replicas report slow disks and unresponsive
+    followers.
+    """
     SCHEMAS: Final = 27
     """The schema registry, its rights, and the validation of records."""
     SHARED_SESSIONS: Final = 27
@@ -71,9 +82,11 @@ class Level:
     ARCHIVE_FORMAT_2: Final = 28
     """Partial restore points, transactional ids in backups, and the repair of an archive."""
     CASELESS_EMAILS: Final = 28
-    """The cut-off of an email address ignores case."""
+    """When access is blocked for a user whose name is an email address, case is ignored."""
     HEALING: Final = 28
-    """Healing, drained brokers, and the filling of new brokers."""
+    """Automatic replacement of the replicas of dead brokers, brokers that receive no new replicas,
+    and automatic moves to new brokers.
+    """
     MIRRORS: Final = 28
     PRODUCER_ID_RANGES: Final = 28
     """Every controller can raise the producer id counter to a randomly chosen range."""
@@ -84,7 +97,7 @@ class Level:
     ASSIGNMENT_INTERVALS: Final = 29
     """The assignment intervals of groups can change at run time."""
     CONTINUED_EPOCHS: Final = 29
-    """Leader epochs continue those of a deleted topic of the same name."""
+    """A topic that reuses the name of a deleted topic continues that topic's leader epochs."""
     EVEN_PLACEMENT: Final = 29
     GOALS: Final = 29
     """Operators can set placement goals, and each reassignment can have its own rate limit."""
@@ -110,16 +123,23 @@ class Level:
     KEPT_MIN_ISR: Final = 30
     """Topics keep their min.insync.replicas when the default rises."""
     MOVES_IN_STEPS: Final = 30
-    """Replicas leave one at a time, and verifiers report their progress."""
+    """A reassignment removes replicas one at a time, and the replicas that verify their records
+    before a removal report their progress.
+    """
     SET_ASIDE_FOLDERS: Final = 30
     """Brokers report the folders with committed records that they have set aside."""
 
     # 0.7.0
     SUCCESSORS: Final = 31
-    """An active controller that brokers cannot reach hands over. A leader can resign in favour of
-    an eligible leader replica. The first response on a connection between nodes is padded."""
+    """An active controller that brokers cannot reach hands its role to another controller. A leader
+    can resign in favour of an eligible leader replica. The first response on a connection between
+    nodes is padded.
+    """
     USED_LOGS: Final = 31
-    """A log directory lists its logs with records. A lost log's offsets are not used again."""
+    """A log directory keeps a list of its logs that contain records.
+
+    If such a log is lost, its offsets are not assigned again.
+    """
     MIRROR_NOTES: Final = 31
     """A mirror link stores its findings, and what it has declined to copy."""
     CORDONED_DIRECTORIES: Final = 31

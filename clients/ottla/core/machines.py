@@ -1,4 +1,8 @@
-"""The ids of the brokers that `ottla-server --brokers` runs on one machine. Pure."""
+"""The ids of the brokers that `ottla-server --brokers` runs on one machine. Pure.
+
+The first broker has the node's id, and each further one adds `ID_STEP`: node 2 runs the brokers 2,
+1002, 2002 and so on.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,8 @@ def broker_ids(node_id: int, brokers: int) -> range:
 def machine_of_node(node_id: int, hosts: Mapping[int, str]) -> set[int]:
     """Return a node and the brokers that stop with it. `hosts` has the host of each broker.
 
-    The host alone does not decide: the nodes of `ottla up` share one, and stop separately.
+    Sharing a host is not enough, because the nodes of `ottla up` share a host but stop separately.
+    The ids must also differ by a multiple of `ID_STEP`.
     """
     on_host = (other for other, host in hosts.items() if host == hosts.get(node_id))
     return {node_id, *(other for other in on_host if (other - node_id) % ID_STEP == 0)}

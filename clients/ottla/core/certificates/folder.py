@@ -4,11 +4,12 @@ The authorities are ``ca`` for nodes and ``clients-ca`` for clients. ``NAME.pem`
 certificate of its authority.
 
 Each file appears whole or not at all, and a key is written before its certificate. After a crash, a
-key may therefore lack its certificate. It is used for the next certificate of that name. No key is
-ever replaced.
+key may therefore lack its certificate. Such a key is reused when a certificate for that name is
+next created. No key is ever replaced.
 
 ``revoked.crl`` has the revocation lists. ``serials.txt`` has a line ``NAME SERIAL`` for each
-certificate: a renewal keeps the key, so a revocation must also name the earlier certificates.
+certificate: a renewal keeps the key, so the earlier certificates still work with that key. A
+revocation must therefore list their serial numbers too.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Creates, renews, revokes and lists the certificates in a folder."""
+"""Creates, renews, revokes and lists the certificates in a folder.
+
+This is the logic of `ottla certs`. There are two certificate authorities: one signs for nodes, the
+other for clients. The parameters `valid` and `authority_valid` are the lifetimes of new
+certificates and of new authorities.
+"""
 
 from __future__ import annotations
 

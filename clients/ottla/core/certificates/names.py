@@ -36,7 +36,9 @@ class NodeNames:
 
     @property
     def certificate_names(self) -> tuple[str, ...]:
-        """All names that the certificate contains. Other nodes identify the node by the last."""
+        """All names that the certificate contains: the host names, and `node-ID`, by which other
+        nodes identify this node.
+        """
         return tuple(dict.fromkeys((*self.names, identity(self.node_id))))
 
 

@@ -4,7 +4,8 @@ All keys are EC P-256, and all signatures use SHA-256.
 
 Nodes and clients have different authorities. An internal listener accepts every caller whose
 certificate comes from its authority and permits the use by a TLS client. The certificates of nodes
-and of clients both permit that, so extended key usage cannot keep clients out. The authority does.
+and of clients both permit that, so extended key usage cannot keep clients out. Clients are rejected
+because another authority has signed their certificates.
 """
 
 from __future__ import annotations
@@ -23,7 +24,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from ottla.core.certificates.names import is_address
 
 CLOCK_DIFFERENCE_MAX: Final = timedelta(hours=1)
-"""A certificate is valid from this long ago, for machines whose clocks are late."""
+"""A certificate's validity starts this long before its creation, so that a machine whose clock is
+behind accepts it.
+"""
 
 
 @dataclass(frozen=True, slots=True)

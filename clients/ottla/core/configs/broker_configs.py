@@ -6,8 +6,11 @@ This is the order of precedence:
     this broker  →  all brokers  →  the node's file or environment  →  the default
 
 All other settings are read when a node starts. The settings here include the defaults of topics,
-under the broker's names for them. Two of these decide about elections and commits. They apply to
-the whole cluster, so no broker can have its own value.
+under the broker's names for them. Two of these, `unclean.leader.election.enable` and
+`min.insync.replicas`, apply to the whole cluster, so no broker can have its own value.
+
+*Healing* is the controller's automatic reassignment of replicas away from dead brokers and onto new
+ones. A *fault* is the error message for an invalid value.
 """
 
 from __future__ import annotations
@@ -282,13 +285,15 @@ DEFAULT_ONLY_BROKER_CONFIGS: Final[Mapping[str, ConfigSpec]] = {
         ("remote.log.reader.threads", _INT, "10", _TIERED_DOCUMENTATION),
     )
 }
-"""Settings that Kafka's brokers have and Ottla's lack. Only their defaults are accepted, since
-these need no feature that Ottla lacks."""
+"""Settings that Kafka's brokers have and Ottla does not implement.
+
+A request may set one to Kafka's default, which changes nothing. Any other value is rejected.
+"""
 
 RUN_TIME_BROKER_CONFIGS: Final[Mapping[str, ConfigSpec]] = {
     **DYNAMIC_BROKER_CONFIGS,
     **DEFAULT_ONLY_BROKER_CONFIGS,
-    # Commands set these, so no file of a node has them.
+    # Only admin commands set these. They cannot appear in a node's settings file.
     **{config.name: config for config in (DEMOTED, DRAINED, CORDONED_LOG_DIRS, HEALING_PAUSED)},
 }
 """All settings that can be changed at run time."""

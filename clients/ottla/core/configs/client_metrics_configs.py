@@ -21,8 +21,10 @@ MATCH: Final = "match"
 ALL_METRICS: Final = "*"
 INTERVAL_MS_DEFAULT: Final = 300_000
 PREFIXES_MAX: Final = 1_000
-"""Maximum number of prefixes in one subscription. Every client that matches receives all of
-them."""
+"""Maximum number of prefixes in one subscription.
+
+The broker sends the whole list to every matching client.
+"""
 
 SELECTORS: Final = frozenset(
     {

@@ -3,7 +3,8 @@ meaning.
 
 The tables of these specifications (topic_configs.py, group_configs.py, broker_configs.py) are the
 only source. The controller validates with them, DescribeConfigs shows them, and the code that
-applies a setting takes its default from them. Values are text everywhere except in that code.
+applies a setting takes its default from them. Values are passed as strings, and only that last code
+parses them. A *fault* is the error message for an invalid value.
 
 A value is stored and reported in its canonical form, which is that of Kafka's DescribeConfigs:
 without blanks, booleans in lower case, numbers as Java writes them.
@@ -40,8 +41,11 @@ class ConfigType(Enum):
 
 @dataclass(frozen=True, slots=True)
 class ConfigSpec:
-    """One setting. `default` is written as in Kafka. The setting `broker_setting` can change the
-    default."""
+    """The specification of one setting.
+
+    `default` is a string in Kafka's notation. `broker_setting` is the name of the broker setting
+    that overrides this default, or None.
+    """
 
     name: str
     config_type: ConfigType
@@ -158,7 +162,7 @@ def number_fault(
             number = parse(value.strip())
         except ValueError:
             return f"'{shown(value)}' is not a number of the right kind"
-        # These comparisons also refuse not-a-number.
+        # The comparisons are negated so that NaN, which fails every comparison, is rejected too.
         if not (minimum is None or number >= minimum) or not (maximum is None or number <= maximum):
             return f"{shown(value)} is out of range"
         return None
@@ -256,7 +260,7 @@ def default_only_config(
 ) -> ConfigSpec:
     """Declare a setting of a feature that Ottla lacks.
 
-    Only its default is allowed, which does not need the feature.
+    The only allowed value is Kafka's default, because that value works without the feature.
     """
 
     def find(value: str) -> str | None:

@@ -2,6 +2,8 @@
 
 The cluster's metadata stores them, even before the group has members. A cluster may have narrower
 bounds: its brokers read settings such as `group.share.min.session.timeout.ms` when they start.
+
+A *fault* is the error message for an invalid value.
 """
 
 from __future__ import annotations
@@ -84,7 +86,10 @@ def _tags_fault(value: str) -> str | None:
 def _int_group_config(
     name: str, default: int, documentation: str, *, minimum: int = 1
 ) -> ConfigSpec:
-    """Declare a whole number whose default is the broker's setting `group.` plus the same name."""
+    """Declare an integer setting of groups.
+
+    The broker setting `group.NAME` supplies its default.
+    """
     return int_config(name, default, documentation, minimum=minimum, broker_setting=f"group.{name}")
 
 

@@ -1,11 +1,13 @@
 """The settings of a topic: Kafka's names, types, bounds, defaults and meaning (4.4's TopicConfig).
 
 The controller validates with this table, DescribeConfigs shows it, and each log is configured from
-it. The settings of tiered storage (KIP-405, KIP-950) are compared with each other only for a topic
-that is tiered, as in Kafka.
+it. As in Kafka, the combination of the settings for tiered storage (KIP-405, KIP-950) is validated
+only if the topic is tiered. A *fault* is the error message for an invalid value.
 
-A declaration (`TopicSetting`) also has the first level of metadata.version that accepts the
-setting, and how a restore and a mirror treat the setting.
+A declaration (`TopicSetting`) also states the lowest `metadata.version` that accepts the setting.
+It further states how the setting is copied when a topic is restored from a backup or mirrored from
+another cluster. A topic's *own value* is one that is set on the topic, not inherited from a
+default.
 """
 
 from __future__ import annotations
@@ -72,8 +74,10 @@ class OnMirror(Enum):
     """The copy always has the source's value as its own, so that a later change of this cluster's
     default cannot delete records."""
     COPY_ONCE = auto()
-    """A new copy gets the source topic's own value, which protects records. Afterwards the value
-    belongs to this cluster."""
+    """A new copy starts with the source topic's own value, because the setting protects records.
+
+    Later changes at the source are not copied, and users of this cluster may change the value.
+    """
     LOCAL = auto()
     """Each cluster chooses its own value."""
 
@@ -85,8 +89,10 @@ class TopicSetting:
     spec: ConfigSpec
     _: KW_ONLY
     level: int
-    """The first level of metadata.version that accepts the setting and its `broker_setting`.
-    Single values may need a higher one (controller/metadata/rules.py)."""
+    """The lowest `metadata.version` that accepts the setting and its `broker_setting`.
+
+    Certain values may need a higher version (controller/metadata/rules.py).
+    """
     restore: OnRestore = OnRestore.USE_NEW_DEFAULT
     mirror: OnMirror = OnMirror.FOLLOW_OWN
 
@@ -630,7 +636,10 @@ _UNMIRRORED_PREFIXES: Final = (
     "remote.",
     "unclean.",
 )
-"""The prefixes of local settings that are not declared here. A mirror's source may have some."""
+"""Name prefixes of settings that a mirror never copies.
+
+They are used for settings that the source cluster has and this file does not declare.
+"""
 
 
 def is_followed(setting: str) -> bool:
@@ -658,7 +667,8 @@ def topic_change_fault(before: Mapping[str, str], after: Mapping[str, str]) -> s
 def _tiered_fault(values: Mapping[str, str]) -> str | None:
     """Return the fault of a tiered topic's settings, or None.
 
-    Only the topic's own values are compared. A longer local retention from a default has no effect.
+    Only the topic's own values are compared. If a default makes the local retention longer than the
+    total retention, that is harmless and is not reported.
     """
     if "compact" in split_list(values.get("cleanup.policy", "")):
         return f"a compacted topic cannot be tiered; turn {REMOTE_STORAGE_ENABLE} off"

@@ -1,10 +1,12 @@
 """Defines when a partition is under-replicated and when a voter is absent. Pure.
 
-`ottla doctor`, the readiness check, ok-to-stop, the metrics and the tables of topics all use these
-definitions, so they agree with each other.
+`ottla doctor`, the readiness check, the check whether a node may stop (ok_to_stop.py), the metrics
+and the topic listings all use these definitions, so they agree with each other.
 
 A replica that a reassignment is adding does not count as lagging (KIP-352). It does not raise the
 number of replicas that a write needs either (SAFETY.md, rule 6).
+
+A *voter* is a controller that votes in the Raft quorum.
 """
 
 from __future__ import annotations

@@ -24,8 +24,9 @@ class HostReport:
     """Whether the process was started with --initialize."""
     min_insync_replicas: int
     unclean_election: bool
-    """This field and `min_insync_replicas` come from the node's own file.
+    """The node's `unclean.leader.election.enable`.
 
+    This field and `min_insync_replicas` come from the node's own settings file. An ordinary
     DescribeConfigs reports the values of the active controller instead.
     """
 

@@ -1,9 +1,10 @@
 """The lag of a consumer group in a partition: one rule for commands, pages and metrics. Pure.
 
-The lag is the number of offsets from the group's position to the end of the log. Within the last
-EXACT_OFFSETS, the markers of transactions and the aborted records do not count, since no consumer
-processes them. A group that has read every record therefore has the lag 0. A larger lag includes
-them, because a client would have to read the whole backlog to find them.
+The lag is the number of offsets from the group's position to the end of the log. If that distance
+is at most `EXACT_OFFSETS`, transaction markers and aborted records are subtracted, since no
+consumer processes them. This module calls them *skipped* offsets. A group that has read every
+record therefore has the lag 0. A larger lag includes them, because a client would have to read the
+whole backlog to find them.
 """
 
 from __future__ import annotations
@@ -13,9 +14,10 @@ from typing import Final, Protocol
 EXACT_OFFSETS: Final = 1_000
 """The largest lag (inclusive) in which markers and aborted records do not count."""
 _TRACKED_OFFSETS: Final = 4 * EXACT_OFFSETS
-"""How many recent offsets are remembered.
+"""The minimum number of recent offsets that `SkippedOffsets` remembers.
 
-The high watermark may be this far below the log end, minus EXACT_OFFSETS.
+The lag is therefore still exact if the high watermark is up to `_TRACKED_OFFSETS - EXACT_OFFSETS`
+below the log end.
 """
 
 
@@ -26,7 +28,7 @@ def lag_of(
 
     `skipped` is `SkippedOffsets.before(log_end_offset)`. The committed offset may be outside the
     log, if records or the whole topic were deleted. The position is then the nearest offset in the
-    log. Offsets that compaction has emptied count.
+    log. Offsets whose records compaction has removed are included in the lag.
     """
     offsets = log_end_offset - min(max(committed_offset, log_start_offset), log_end_offset)
     if offsets > EXACT_OFFSETS:
@@ -62,8 +64,9 @@ class Batch(Protocol):
 class SkippedOffsets:
     """The recent offsets of a log that hold a marker or an aborted record.
 
-    A broker notes each batch that it appends, and a client each batch that it fetches. A set of
-    offsets is an integer whose bit n stands for the offset `_base + n`, so it takes at most 1 kB.
+    A broker calls `note` for each batch that it appends, and a client for each batch that it
+    fetches. A set of offsets is an integer whose bit n stands for the offset `_base + n`, so it
+    takes at most 1 kB.
     """
 
     __slots__ = ("_base", "_open_transactions", "_skipped")

@@ -39,6 +39,7 @@ class BrokerLoad:
     quota_used: float
     """The fraction of its CPU quota that the container used, or 0 if there is no quota."""
     lag_ms: float
+    """The lag of the event loop, which is unrelated to consumer lag."""
     clients: tuple[ClientLoad, ...] = ()
     """The load of clients, the busiest first."""
 

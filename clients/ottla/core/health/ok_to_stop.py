@@ -1,7 +1,9 @@
-"""Decides whether the stop of one node would block a write or the quorum. Pure.
+"""Checks whether stopping one node would block writes or cost the controller quorum its majority.
+Pure.
 
-The decision is about one moment, and reserves nothing: two nodes that ask together can both get
-a yes. The caller must pass every partition of the node, including those of internal topics.
+The result describes one moment and takes no lock. If two nodes are checked at the same time, each
+may be allowed to stop although stopping both is unsafe. The caller must pass every partition of the
+node, including those of internal topics.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ CONTROLLERS_MIN: Final = 3
 """The smallest quorum that keeps its majority while one voter is stopped."""
 VOTER_SILENT_MS_MAX: Final = 1_000
 VOTER_LAG_MAX: Final = 100
-"""The most entries that a current voter may lack (inclusive).
+"""The most metadata log entries that a voter may lag by and still be up to date (inclusive).
 
 A healthy voter of a busy quorum lacks a few at any moment.
 """
@@ -35,6 +37,7 @@ class VoterState:
 
     @property
     def is_current(self) -> bool:
+        """Whether the voter has responded recently and has nearly all of the metadata log."""
         if self.silent_ms is None or self.lag is None:
             return False
         return self.silent_ms <= VOTER_SILENT_MS_MAX and self.lag <= VOTER_LAG_MAX
@@ -47,7 +50,8 @@ class Obstacle:
     reason: str
     partitions: tuple[str, ...] = ()
     is_permanent: bool = False
-    """Whether waiting cannot help: there are too few replicas or voters although all are in sync.
+    """Whether waiting cannot help, because there are too few replicas or voters even when all of
+    them are in sync.
     """
     steps: tuple[Step, ...] = ()
     """The steps that remove the obstacle. `reason` ends with their text."""
@@ -70,8 +74,9 @@ def obstacles_to_stop(
     """Return the reasons against a stop of this node. The list is empty if the node may stop.
 
     `live_brokers` are neither fenced nor stopping. `voters` is None if no controller is active.
-    The brokers of `machine` stop together with the node, so their replicas cannot replace its own.
-    `controller_count` is the number of controllers in the settings, or 0 if that is unknown.
+    `machine` lists the brokers that stop together with the node, so their replicas are not counted
+    as remaining in sync. `controller_count` is the number of controllers in the settings, or 0 if
+    that is unknown.
     """
     if voters is None:
         start = manual_step(Action.START_NODE, "start the controllers")

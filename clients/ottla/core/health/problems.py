@@ -1,8 +1,13 @@
 """The bad states of a node that need an operator, each with its cause and its remedy.
 
-A part of a node has a method `problems`, which yields a `Problem` as long as the state lasts. The
-node logs each one, and reports it at /health/ready and as the metric `ottla_node_problem`. Each
-kind has an alert in deploy/prometheus/alerts.yml and a link in tools/local/procedures.py.
+Each component of a node that can detect such a state has a method `problems`, which yields a
+`Problem` as long as the state lasts. The node logs each one, and reports it at /health/ready and as
+the metric `ottla_node_problem`. Each kind has an alert in deploy/prometheus/alerts.yml and a link
+in tools/local/procedures.py.
+
+The *archive* is the store for backups and tiered topics. A *scrub* is a background read of stored
+data that verifies checksums. A *mirror link* copies topics from another cluster. Data is *set
+aside* if it is moved out of the log and kept for an operator, instead of being deleted.
 """
 
 from __future__ import annotations
@@ -40,13 +45,15 @@ class ProblemKind(Enum):
     RECORDS_LOST = "records_lost"
     """A replica has continued without some records, and no operator has accepted that loss."""
     COMPACTION_WAITS = "compaction_waits"
-    """A leader has kept expired tombstones or markers for another replica for a long time."""
+    """A leader has long been unable to remove expired tombstones or transaction markers, because
+    another replica still needs them.
+    """
     BACKGROUND_WORK_FAILS = "background_work_fails"
     """A background task keeps failing, such as compaction or the renewal of a certificate."""
     HEALING_BLOCKED = "healing_blocked"
     """The active controller cannot replace the replicas of a dead broker, or fill a new one."""
     MOVE_BLOCKED = "move_blocked"
-    """A reassignment, or a goal that an operator has set, cannot finish."""
+    """A reassignment, or a placement goal that an operator has set, cannot finish."""
     MOVE_PAUSED = "move_paused"
     """A throttle of 0 keeps this broker from copying, or a move between its disks lacks space."""
     CLOCK_DIFFERS = "clock_differs"
@@ -58,11 +65,11 @@ class ProblemKind(Enum):
     UNKNOWN_QUORUM = "unknown_quorum"
     """The controllers do not know the data of this broker."""
     FOREIGN_CONTROLLER = "foreign_controller"
-    """The address of a controller leads to another cluster."""
+    """A configured controller address belongs to a node of another cluster."""
     NO_QUORUM = "no_quorum"
     """No controller is active."""
     NOT_A_VOTER = "not_a_voter"
-    """This controller runs, but the quorum does not count it."""
+    """This controller runs, but is not one of the quorum's voters."""
     CONTROLLER_STUCK = "controller_stuck"
     """The disk or the quorum thread of this controller makes no progress."""
     METADATA_REMOVED = "metadata_removed"
@@ -87,9 +94,11 @@ class ProblemKind(Enum):
     REQUESTS_REFUSED = "requests_refused"
     """A partition or a coordinator of this broker has returned a retriable error for a minute."""
     UNKNOWN_LOGS = "unknown_logs"
-    """A log directory contains logs of topics that the metadata has never named."""
+    """A log directory contains logs of topics that have never existed in the cluster's metadata."""
     UNDELETED_LOG_MISSING = "undeleted_log_missing"
-    """Partitions of an undeleted topic have no leader, and this broker lacks their folders."""
+    """A deleted topic was brought back, but this broker lacks the folders of its partitions, which
+    have no leader.
+    """
     LOG_SET_ASIDE = "log_set_aside"
     """A log directory contains committed records that the partition's leader lacks."""
     TOO_MANY_PRODUCERS = "too_many_producers"
@@ -106,9 +115,11 @@ class ProblemKind(Enum):
     MIRROR_STOPPED = "mirror_stopped"
     """A mirrored topic cannot follow its source until an operator decides."""
     MIRROR_BEHIND = "mirror_behind"
-    """A link fails or is paused, or its lag is high or unknown."""
+    """A mirror link fails or is paused, or its lag is high or unknown."""
     MIRROR_SOURCE_WRITTEN = "mirror_source_written"
-    """The source of a promoted topic has records that this cluster lacks."""
+    """A mirrored topic was promoted to a normal topic, and its source has records that this cluster
+    lacks.
+    """
 
 
 _WARNING_KINDS: Final = frozenset(
@@ -183,7 +194,10 @@ class Problem:
 
 @dataclass(frozen=True, slots=True)
 class ReportedProblem:
-    """A `Problem` as an observer receives it. Later releases can add kinds."""
+    """A `Problem` as a client such as `ottla doctor` receives it.
+
+    `kind` is a string, because a node of a later release can report new kinds.
+    """
 
     node: str
     """The node's name, such as "node 2", or its address."""
@@ -207,7 +221,9 @@ class ReportedProblem:
         return cls(node, kind, cause, remedy, steps)
 
     def with_steps(self, *steps: Step) -> ReportedProblem:
-        """Return this problem with the remedy of an observer that knows more than the node."""
+        """Return a copy with another remedy, for a caller that knows more about the cluster than
+        the reporting node.
+        """
         return replace(self, remedy=remedy_text(steps), steps=steps)
 
 
@@ -219,7 +235,8 @@ def encode_problems(problems: Sequence[Problem]) -> str:
 def encode_within_limit(entries: Sequence[Mapping[str, object]]) -> str:
     """Return a report with the first entries, which are results of `Problem.as_json`.
 
-    Steps use only the space that the problems leave, since `remedy` has their text.
+    If the report is too long, the structured steps are dropped before any problem is. Little is
+    lost, because `remedy` contains the same steps as text.
     """
     listed: list[Mapping[str, object]] = [
         {name: value for name, value in entry.items() if name != "steps"} for entry in entries
@@ -235,7 +252,9 @@ def encode_within_limit(entries: Sequence[Mapping[str, object]]) -> str:
 
 
 def decode_problems(text: str, node: str = "") -> list[ReportedProblem]:
-    """Decode the report of a node. Raises ValueError, KeyError or TypeError if it is none."""
+    """Decode the report of a node. Raises ValueError, KeyError or TypeError if the text is not a
+    report.
+    """
     return [ReportedProblem.from_json(node, fields) for fields in json.loads(text)]
 
 

@@ -1,4 +1,7 @@
-"""Builds the operator steps that the remedies of several problems share. Pure."""
+"""Builds the operator steps that the remedies of several problems share. Pure.
+
+A *remedy* is the list of steps (steps.py) that Ottla suggests to an operator for a problem.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,10 @@ from ottla.core.health.steps import Action, Step, command_step, manual_step
 
 TOPICS_MAX: Final = 3
 PARTITIONS_MAX: Final = 20
-"""A remedy covers this many topics, and partitions of each. The next report names further ones."""
+"""A remedy lists at most `TOPICS_MAX` topics, and this many partitions of each.
+
+The remaining ones appear in a later report.
+"""
 RECOVERED_TOPIC_SUFFIX: Final = "-recovered"
 _TOPIC_LENGTH_MAX: Final = 249
 
@@ -73,8 +79,9 @@ def unclean_election_steps(partitions: Iterable[tuple[str, int]], condition: str
 def salvage_steps(path: str, topic: str, node_ids: Collection[int] = ()) -> list[Step]:
     """Return the steps that save the records of a folder or file that is set aside, and delete it.
 
-    The records go to a new topic. In their own topic, they would return deleted keys and old
-    values. The records of an internal topic cannot be replayed.
+    "Set aside" means that a broker has moved the data out of a log instead of deleting it. The
+    records are replayed into a new topic. Appended to their original topic, they would bring back
+    deleted keys and overwrite newer values. The records of an internal topic cannot be replayed.
     """
     delete = manual_step(Action.DELETE_FILES, f"delete {path}", node_ids=node_ids, path=path)
     if topic.startswith("__"):

@@ -6,8 +6,8 @@ which DescribeConfigs returns only if a request names it. Apache Kafka ignores t
     name    ottla.silence.["CLIENT ID", "HOST", "TOPIC", PARTITION]
     value   {"fetch_ms": 130000, "commit_ms": null, "assignment_ms": 400000}
 
-A fetch names neither its group nor its member, so the client id and the host stand for the member.
-A reader ignores further keys of the value.
+A fetch names neither its group nor its member, so the member is identified by its client id and
+host. A reader ignores further keys of the value.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class ConsumerIdleTimes:
     """The age of the group's last commit for the partition. None if there is no commit, or if this
     broker is not the group's coordinator."""
     assignment_ms: int | None = None
-    """How long ago a member of the group last received other partitions. None if unknown."""
+    """How long ago the assignment of a member of the group last changed. None if unknown."""
 
     @property
     def unfetched_ms(self) -> int:

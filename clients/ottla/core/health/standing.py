@@ -1,4 +1,8 @@
-"""What a broker reports about its isolation, in response to the call `serve-reads`."""
+"""What a broker reports about its isolation, in response to the call `serve-reads`.
+
+A broker is *isolated* if it cannot confirm that it still leads its partitions. It then refuses
+clients. With the admin call `serve-reads`, an operator asks such a broker to serve reads anyway.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +22,9 @@ class IsolationStatus:
     """The cause of the problem BROKER_ISOLATED. It is empty if the broker is not isolated."""
     remedy: str = ""
     is_confirmed: bool = False
-    """Whether a controller confirms the broker, which proves that the cluster runs."""
+    """Whether a controller still confirms this broker's membership.
+
+    If so, the rest of the cluster is running.
+    """
     steps: tuple[Step, ...] = ()
     """The steps of `remedy`."""

@@ -1,8 +1,9 @@
 """The steps of a remedy. Pure.
 
 A remedy is a list of steps that is computed from the state and the settings of the cluster. Each
-step is a command with all its arguments, or a named manual action. The doctor, the console, the
-logs and blocked goals all print `remedy_text` of the same steps, and tests execute them (rule 63).
+step is a command with all its arguments, or a named manual action. `ottla doctor`, the web console,
+the logs and the status of a blocked placement goal all print the same steps with `remedy_text`.
+Tests execute the steps (SAFETY.md, rule 63).
 
 An operator follows the steps in order. A step with a `condition` begins an alternative, which
 applies only if the steps before it are impossible:
@@ -50,7 +51,7 @@ class Action(StrEnum):
     CANCEL_DISK_MOVE = "cancel_disk_move"
     """Cancel the moves to a log directory with one of Kafka's tools."""
     WAIT = "wait"
-    """Do nothing, because the state ends by itself or with another finding."""
+    """Do nothing. The problem ends by itself, or when another reported problem is solved."""
     INVESTIGATE = "investigate"
     """Look for the cause, because no safe step is known."""
 

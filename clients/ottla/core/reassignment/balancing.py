@@ -1,4 +1,8 @@
-"""Balances a whole cluster: any replica may move to any broker that has space. Pure."""
+"""Balances a whole cluster: any replica may move to any broker that has space. Pure.
+
+planner.py calls these functions for a full rebalance. They change a `Layout`, the planned
+placement, in place. `SpreadOptimizer` (rotation.py) finds the moves.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +48,8 @@ def _spread_replicas(
     eligible = frozenset(layout.brokers)
     weight = sum(len(partition.replicas) + 1 for partition in partitions)
     movable = [partition for partition in partitions if partition.replicas <= eligible]
-    # The bytes to move come first, then the number of replicas to move.
+    # `weight` makes one byte cost more than all moves together. The optimizer thus minimizes the
+    # copied bytes first, and the number of moved replicas second.
     items = [
         Item({*p.replicas}, frozenset(p.place.replicas), eligible, p.place.size_bytes * weight + 1)
         for p in movable
@@ -79,8 +84,12 @@ def _spread_leaders(layout: Layout, partitions: Sequence[PlannedPartition]) -> i
 
 
 def _swap_to_even_bytes(layout: Layout) -> bool:
-    """Swap two replicas between the fullest and the emptiest broker, if their sizes differ too
-    much. A swap must close the gap by a fifth, or by as many bytes as it copies."""
+    """Swap a large replica on the fullest broker with a smaller one on the emptiest broker. Return
+    whether a swap was made.
+
+    Nothing is swapped unless the brokers' bytes differ by more than `UNEVEN_BYTES` of the mean. A
+    swap must reduce that gap by a fifth, or by as many bytes as it copies.
+    """
     broker_bytes = layout.total.bytes
     if not layout.receivers:
         return False
@@ -93,9 +102,10 @@ def _swap_to_even_bytes(layout: Layout) -> bool:
     def swap_groups(
         partition: PlannedPartition, source: int, target: int
     ) -> tuple[str | None, ...]:
-        """Return the groups in which the replica may be swapped without making a topic less even.
+        """Return the pools from which this replica's swap partner may come, so that no topic
+        becomes less even.
 
-        The group None spans all topics.
+        A pool is the name of a topic, or None for replicas of any topic.
         """
         if not layout.may_move(partition, source, target):
             return ()

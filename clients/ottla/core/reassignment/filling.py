@@ -2,6 +2,9 @@
 
 Replicas and leaders move in one direction only: from the other brokers to the new ones. Repeated
 planning therefore terminates, even if the sizes change between plans.
+
+planner.py calls these functions, which change a `Layout` (the planned placement) in place.
+`targets` are the new brokers.
 """
 
 from __future__ import annotations
@@ -20,8 +23,8 @@ _MovePredicate: TypeAlias = Callable[[PlannedPartition, int, int], bool]
 def fill_replicas(layout: Layout, targets: Sequence[int]) -> None:
     """Move replicas to the brokers `targets`, until they have their share.
 
-    Moves that add a rack come first, then moves that even out a topic, and then moves that even out
-    the totals.
+    Moves that spread a partition over more racks come first, then moves that even out a topic, and
+    then moves that even out the totals.
     """
 
     def adds_rack(partition: PlannedPartition, source: int, target: int) -> bool:
@@ -41,7 +44,10 @@ def fill_replicas(layout: Layout, targets: Sequence[int]) -> None:
 
 
 def even_topics(layout: Layout) -> None:
-    """Make only the moves that spread a topic more evenly. Pinned partitions count too."""
+    """Make only the moves that spread a topic more evenly.
+
+    Partitions that must not move (`is_pinned`) are included in the replica counts.
+    """
 
     def evens_count(partition: PlannedPartition, source: int, target: int) -> bool:
         return partition.topic.replicas[source] - partition.topic.replicas[target] >= 2
@@ -130,6 +136,9 @@ def _fill_totals(layout: Layout, targets: Sequence[int]) -> None:
 def _move_evens_bytes(
     load: Load, mean: float, partition: PlannedPartition, source: int, target: int
 ) -> bool:
+    """Return whether the move narrows a significant gap in bytes, without filling `target` far
+    beyond the mean.
+    """
     size, gap = partition.place.size_bytes, load.bytes[source] - load.bytes[target]
     is_worth_it = gap > TOLERANCE * mean and 0 < size <= (1 - TOLERANCE) * gap
     return is_worth_it and load.bytes[target] + size / 2 <= mean
@@ -147,7 +156,10 @@ def _move_to_targets(
     load: Callable[[int], tuple[int, ...]],
     accepts: _MovePredicate,
 ) -> None:
-    """Make each move to `targets` that `accepts` allows, from the fullest to the emptiest."""
+    """Make each move to `targets` that `accepts` allows.
+
+    Each move goes from the broker with the highest `load` to the target with the lowest.
+    """
     queues = _candidate_queues(partitions, targets, lambda partition: partition.replicas)
     while queues:
         target = min({to_broker for _, to_broker in queues}, key=load)
@@ -167,6 +179,7 @@ def _candidate_queues(
     targets: Sequence[int],
     sources: Callable[[PlannedPartition], Iterable[int]],
 ) -> dict[tuple[int, int], Iterator[PlannedPartition]]:
+    """Return the partitions to try for each (source, target) pair. Each is tried once per pair."""
     by_source: dict[int, list[PlannedPartition]] = {}
     for partition in partitions:
         for source in sources(partition):

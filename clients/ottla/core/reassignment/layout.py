@@ -16,9 +16,15 @@ class PartitionPlace:
     replicas: tuple[int, ...]
     size_bytes: int
     is_pinned: bool = False
-    """The partition counts as load, but the plan must not change it."""
+    """Whether the plan must leave the partition unchanged.
+
+    Its replicas still add to the load of their brokers.
+    """
     out_of_sync: tuple[int, ...] = ()
-    """A lower replication factor removes these replicas first."""
+    """The replicas that are not in sync.
+
+    A plan that lowers the replication factor removes them first.
+    """
     eligible: tuple[int, ...] = ()
     """The replicas in `out_of_sync` that a lower replication factor removes last.
 
@@ -42,7 +48,10 @@ class Broker:
     is_drained: bool = False
     """Whether the broker may keep its replicas, but receives none."""
     is_dead: bool = False
-    """Whether the plan moves replicas off this broker. A partial plan still uses its rack."""
+    """Whether the plan moves replicas off this broker.
+
+    Its rack is still known, because a partial plan may leave replicas on it.
+    """
     is_absent: bool = False
     """Whether the broker is down. A lower replication factor removes its replicas first."""
     disks: tuple[int, ...] = ()
@@ -68,7 +77,9 @@ class PlannedPartition:
     replicas: set[int] = field(default_factory=set)
     leader: int | None = None
     disks: dict[int, int] = field(default_factory=dict)
-    """The position of the disk that the replica uses, for each added broker that has a limit."""
+    """For each added broker with limited space, the index of the disk that the plan has chosen for
+    the replica.
+    """
 
 
 class Layout:
@@ -78,7 +89,8 @@ class Layout:
     topic.
 
     A replica that leaves a broker frees no space in the same plan. Moves run at the same time, and
-    the old copy stays until the new one is in sync. Any part of a plan therefore fits too.
+    the old copy stays until the new one is in sync. As a result, there is also enough space if only
+    some of the plan's moves are executed.
     """
 
     def __init__(self, places: Sequence[PartitionPlace], brokers: Iterable[Broker]) -> None:
@@ -172,7 +184,8 @@ class Layout:
             load.replicas[broker] += sign
             load.bytes[broker] += size
         if broker not in partition.place.replicas and (free := self._free_bytes.get(broker)):
-            if sign > 0:  # the tightest disk, which leaves the most space for large replicas
+            # Choose the fullest disk that fits, to keep space on the others for large replicas.
+            if sign > 0:
                 partition.disks[broker] = min(
                     range(len(free)), key=lambda n: (free[n] < size, free[n])
                 )

@@ -1,14 +1,17 @@
 """Plans a reassignment: which brokers should have which replicas. Pure.
 
-The command `reassign plan` and the controller's mover both use `plan`. Its aims, in this order:
+The command `ottla reassign plan` and the controller's automatic moves both use `plan`. Its aims, in
+this order:
 
 1. No disk receives more than its free space.
 2. Each partition is spread over as many racks as possible.
 3. Each topic is spread evenly over the brokers, and so are its preferred leaders.
 4. Brokers have similar totals of replicas, bytes and leaders.
 
-Every plan first replaces the replicas on brokers that are left out. A drain ends there. A fill
-continues in filling.py, any other plan in balancing.py. The plan of a balanced cluster is empty.
+Every plan first replaces the replicas on brokers that are dead or not in `brokers`. A *drain*
+(`Wishes.keep`), which only empties those brokers, moves no other replicas. A *fill* (`Wishes.fill`)
+then moves replicas to new brokers, in filling.py. A full rebalance continues in balancing.py. The
+plan of a balanced cluster is empty.
 """
 
 from __future__ import annotations
@@ -80,10 +83,14 @@ class Wishes:
     partial: bool = False
     """Whether a replica stays where it is if no broker can receive it. Otherwise the plan fails."""
     may_keep_racks: bool = False
-    """Whether a replica that must leave may go to a rack that is as crowded as its own, if the
-    better racks lack the space."""
+    """Whether a replica that must leave its broker may settle for a rack spread that is no better
+    than before. This applies if the racks that would improve the spread lack the space.
+    """
     topics_only: bool = False
-    """Whether the plan only evens the replica counts of each topic, around pinned partitions."""
+    """Whether the plan only evens out the replica counts within each topic.
+
+    Partitions with `is_pinned` are counted but not moved.
+    """
 
 
 def plan(
@@ -166,7 +173,8 @@ def _place_replicas(layout: Layout, partition: PlannedPartition, wishes: Wishes)
             if b not in partition.replicas
         }
         least = min(rack_counts.values(), default=0)
-        # A full disk never costs a rack: a later plan would move the replica back.
+        # Only the racks with the fewest replicas are candidates, even if their disks are full. If
+        # the replica went to a worse rack, a later plan would have to move it again.
         best = [broker for broker, count in rack_counts.items() if count == least]
         if wishes.may_keep_racks and leaving and len(partition.replicas) < len(place.replicas):
             as_before = min(layout.replicas_in_rack(partition, broker) for broker in leaving)
@@ -204,8 +212,12 @@ def _place_replicas(layout: Layout, partition: PlannedPartition, wishes: Wishes)
 
 
 def _replace_leaders(layout: Layout) -> None:
-    """Choose a preferred leader for each partition that has lost its own. A partition that moves
-    anyway also changes its leader if that makes its topic more even."""
+    """Choose a new preferred leader for each partition whose preferred leader is not among its
+    planned replicas.
+
+    A partition that moves anyway also changes its leader if that spreads the leaders of its topic
+    more evenly.
+    """
     total = layout.total.leaders
     moved = [
         partition

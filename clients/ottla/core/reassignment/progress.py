@@ -8,8 +8,10 @@ from dataclasses import dataclass
 from typing import Final
 
 WINDOW_MS: Final = 30_000
-"""The rate is the average over this time. It is short, so that a throttle or a dead broker soon
-shows."""
+"""The rate is the average over this time.
+
+The window is short, so that the rate soon reflects a throttle or a dead broker.
+"""
 
 Sizes = Mapping[int, Mapping[tuple[str, int], int]]
 """Bytes of each log, by broker and (topic, partition index)."""

@@ -1,6 +1,8 @@
 """Finds the best spread of copies over brokers that moves as little as possible. Pure.
 
-These sums are minimised, in this order:
+An *item* is something to place, such as a partition, and a *copy* is its presence on one broker,
+such as a replica. One *search* places one set of items, usually one topic. These sums are
+minimised, in this order:
 
     crowding   for each item, the squares of its copies per rack
     load       the squares of the copies per broker: smallest if all differ by one at most
@@ -8,9 +10,9 @@ These sums are minimised, in this order:
     cost       the cost of each copy on a broker that did not have it
 
 This is a minimum-cost flow (item → rack → broker). A *rotation* is a series of moves: a copy goes
-from a to b, another from b to c, and so on, back to a or to a broker that has one more in the end.
-An assignment is the best one if and only if no rotation improves it (no negative cycle in the
-residual network; Klein 1967).
+from a to b, another from b to c, and so on, until the series returns to a, or ends at a broker that
+gains a copy. An assignment is the best one if and only if no rotation improves it (no negative
+cycle in the residual network; Klein 1967).
 
 So the search starts with the current assignment, and applies rotations until none improves it. A
 rotation among n brokers and m items takes m · n steps. To save steps, the search first moves copies
@@ -28,7 +30,11 @@ from typing import Final, TypeAlias
 from ottla.core.checks import check
 
 _VIRTUAL_NODE: Final = -1
-"""The end of a rotation that increases the load of one broker and reduces that of another."""
+"""An extra node of the search graph.
+
+It closes a series of moves into a cycle if the first broker loses a copy and the last broker gains
+one.
+"""
 ROTATIONS_MAX: Final = 1_000_000
 """The most rotations in one search.
 
@@ -226,9 +232,10 @@ class SpreadOptimizer:
     def _improving_part(self, moves: list[_Move]) -> list[_Move] | None:
         """Return the rotation, or a part of it that improves the spread.
 
-        If a rotation moves one item twice between the same racks, the weight of each move is
-        correct only without the other, and the whole may be no improvement. Then it can be split at
-        this item into two smaller rotations, and one of them is an improvement.
+        The weight of each move is computed as if it were the item's only move. If a rotation moves
+        one item twice between the same racks, the weights are wrong, and the rotation may be no
+        improvement. Such a rotation can be split at this item into two smaller rotations, and one
+        of them is an improvement.
         """
         if not moves:
             return None

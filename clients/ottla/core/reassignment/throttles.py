@@ -33,9 +33,10 @@ class ListEntries:
 
 
 def resume_step(setting: str, broker_id: int) -> Step:
-    """Return the step that ends the pause of a throttle of 0, with the default rate of healing.
+    """Return the operator step that resumes copying after a throttle was set to 0.
 
-    It sets the broker's own value, which overrides the 0 wherever that is set.
+    The step sets the throttle to the default of `ottla.healing.bytes.per.second`. It sets the value
+    for this one broker, because that overrides a 0 at any other level.
     """
     assignment = f"{setting}={HEALING_RATE.default}"
     return command_step("to continue, run {}", "config", "set", assignment, "--broker", broker_id)

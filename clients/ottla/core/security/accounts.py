@@ -2,7 +2,7 @@
 
 Kafka has none of these features. A *cut-off* ends and blocks all access of a user.
 
-The resource is a broker with a name that no broker can have.
+The requests use the resource type BROKER, with a resource name that no real broker can have:
 
     DescribeConfigs           ``/users/``       the keys are names of users, and none means all
     IncrementalAlterConfigs   ``/users/NAME``   the only resource of its request
@@ -40,11 +40,14 @@ class CutOffEffect:
     sessions: int = 0
     """The number of ended sessions of the console."""
     similar_users: tuple[str, ...] = ()
-    """Some other users who were logged in, and whose names end with this user's, ignoring case."""
+    """Some other users who were logged in and whose names end with this user's name, ignoring case.
+    """
 
     @classmethod
     def decode(cls, text: str) -> CutOffEffect | None:
-        """Read the effect from an account's description. Returns None if the broker lacks it."""
+        """Read the effect from an account's description. Returns None if the description contains
+        no effect.
+        """
         try:
             found = json.loads(text).get("effect")
             if found is None:
