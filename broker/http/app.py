@@ -1,4 +1,9 @@
-"""The ASGI application of the HTTP listener: the routes, the site, and the limits of a response."""
+"""The ASGI application of a node's HTTP listener. It routes requests and limits their duration.
+
+A request goes either to a *route*, a small handler for health probes or Prometheus, or to the
+*site*, which is the web console, the HTTP API and the schema registry. A *turn* is one iteration of
+the event loop.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +28,10 @@ _READ_METHODS = ("GET", "HEAD")
 
 
 class RequestPacer:
-    """Lets `per_turn` tasks pass in one turn of the loop, in the order of their arrival.
+    """Lets at most `per_turn` tasks continue in one event loop iteration, in arrival order.
 
-    A thousand requests that arrive together would make a turn so long that the broker is fenced.
+    Without this limit, a thousand requests that arrive together would all run in one iteration.
+    That would delay the broker's heartbeats for so long that the controller fences the broker.
     """
 
     def __init__(self, per_turn: int) -> None:
@@ -54,9 +60,10 @@ class RequestPacer:
 
 
 class HttpApp:
-    """Routing of HTTP requests.
+    """Passes each HTTP request to its route or to the site, and responds if either fails.
 
-    A request that only reads is cancelled when its peer leaves."""
+    A GET or HEAD request is cancelled when the client disconnects.
+    """
 
     def __init__(self, routes: Mapping[str, Route], site: Site | None, limits: HttpLimits) -> None:
         self._routes = routes
@@ -123,8 +130,9 @@ class HttpApp:
         await response(scope, receive, send)
 
     def _try_admit(self, connection: HttpConnection, site: Site) -> bool:
-        """Admit a connection to the site if its limit allows, which leaves slots for probes and
-        scrapes.
+        """Count the connection against the site's limit. Returns False if the site is full.
+
+        The site has its own limit so that connections remain available for probes and scrapes.
         """
         slot, connections_max = connection.slot, site.connections_max
         return not connections_max or slot.slots.enter_site(slot, connections_max)

@@ -2,6 +2,9 @@
 
 uvicorn waits without end for the first request, for the rest of a request, and for a peer that
 receives nothing. It also lets a request run on after its peer has left.
+
+The *head* of a request is its request line and headers. A connection's *slot* is its entry in the
+listener's count of open connections (connection_slots.py).
 """
 
 from __future__ import annotations
@@ -49,7 +52,7 @@ class ConnectionServer:
             log_config=None,
             access_log=False,
             proxy_headers=False,
-            workers=1,  # the default is read from a variable
+            workers=1,  # otherwise uvicorn reads it from an environment variable
             timeout_keep_alive=int(limits.idle_seconds_max),
         )
         self._config.load()
@@ -111,7 +114,10 @@ class HttpConnection(H11Protocol):
         slot.is_idle = self._is_idle
 
     def set_owner(self, owner: str) -> None:
-        """Count the connection for the user, or the forwarded address, of its current request."""
+        """Attribute the connection to `owner`, the user or client address of its current request.
+
+        When the listener is full, it closes a connection of the owner that has the most.
+        """
         self.slot.slots.assign(self.slot, owner)
 
     def _is_idle(self) -> bool:
@@ -119,14 +125,18 @@ class HttpConnection(H11Protocol):
         return not self.tasks or self._receive_timer is not None or self._send_timer is not None
 
     def certificate(self) -> ssl.SSLObject | None:
-        """Return the TLS session if the peer has shown a certificate, which is then verified."""
+        """Return the TLS session if the client has presented a certificate, or else None.
+
+        The TLS handshake has already verified that certificate.
+        """
         session: ssl.SSLObject | None = self.transport.get_extra_info("ssl_object")
         return session if session is not None and session.getpeercert(True) else None
 
     def release(self) -> None:
         """Drop the references to the last request, once the connection and its requests
         have ended."""
-        # Without these cycles, the buffers of the last request are freed at once.
+        # These attributes form reference cycles. Clearing them frees the buffers of the last
+        # request at once, without waiting for the garbage collector.
         self.slot.is_idle = lambda: True
         self.app_state = {}
         self.scope = self.cycle = None  # type: ignore[assignment]
@@ -156,7 +166,8 @@ class HttpConnection(H11Protocol):
         self.transport.abort()
 
     def data_received(self, data: bytes) -> None:
-        # h11 checks the size of a head only while the head is incomplete.
+        # h11 checks the size of a request's head only while the head is incomplete. An oversized
+        # head that arrived in one read would pass, so the data is fed to h11 in pieces.
         for start in range(0, len(data), _PIECE_BYTES):
             if not self.transport.is_closing():
                 super().data_received(data[start : start + _PIECE_BYTES])
@@ -188,7 +199,7 @@ class HttpConnection(H11Protocol):
             )
             self.transport.write(head.encode() + body)
         if self.cycle is not None:
-            self.cycle.disconnected = True  # its response would follow this one
+            self.cycle.disconnected = True  # or the application would send a second response
         self.transport.close()
         self._watch_response()
 
@@ -204,12 +215,13 @@ class HttpConnection(H11Protocol):
             self._receive_timer.cancel()
             self._receive_timer = None
         if state is h11.IDLE and self.timeout_keep_alive_task is None:
-            # The rest of a body has arrived after its response.
+            # The response was sent before the request's body had fully arrived. The body is
+            # complete at this point, so the idle timer starts here.
             seconds = self._limits.idle_seconds_max
             self.timeout_keep_alive_task = self.loop.call_later(seconds, self.transport.close)
 
     def _watch_response(self) -> None:
-        """Limit the time for which bytes wait until the peer receives them."""
+        """Restart the timer that aborts the connection if the client does not read its response."""
         if self._send_timer is not None:
             self._send_timer.cancel()
             self._send_timer = None

@@ -1,4 +1,9 @@
-"""The slots of HTTP connections, and which connection is closed for a new one."""
+"""Counts the HTTP listener's open connections, and chooses which to close when it is full.
+
+A *slot* is the entry of one open connection. Its *owner* is the user or IP address that the
+connection is attributed to. The *site* is the web console, the HTTP API and the schema registry, as
+opposed to the routes for health probes and Prometheus.
+"""
 
 from __future__ import annotations
 
@@ -21,13 +26,14 @@ class ConnectionSlot:
 class ConnectionSlots:
     """Counts connections by owner, and chooses which connection is closed for a new one.
 
-    A connection that uses the site counts for its user. All other connections count for their
-    address, and always have `assured` slots that the site cannot take.
+    A connection that uses the site is attributed to its user, and any other connection to its IP
+    address. `assured` slots are reserved for those other connections, so that the site cannot lock
+    out health probes.
 
-    If no slot is free, the owner with the most connections loses its oldest idle connection. That
-    happens even for a new connection from the same address, which may be a probe behind the same
-    proxy. If no connection is idle, the owner loses its oldest connection, but only to an owner
-    that has fewer.
+    If no slot is free, the owner with the most connections loses its oldest idle connection. This
+    applies even if the new connection comes from that owner's address, because a health probe may
+    share a proxy with the owner. If none of the owner's connections is idle, its oldest one is
+    closed, but only if the new connection's owner has fewer connections.
     """
 
     def __init__(self, assured: int) -> None:
@@ -48,8 +54,10 @@ class ConnectionSlots:
         self._other_slots.discard(slot)
 
     def evict_for(self, address: str) -> bool:
-        """Close a connection for a new one from this address. Returns False if none may
-        be closed."""
+        """Close one connection to make room for a new one from `address`.
+
+        Returns False if no connection may be closed.
+        """
         if len(self._other_slots) < self._reserved_count and self._displace(
             self._site_slots, address
         ):
@@ -57,7 +65,7 @@ class ConnectionSlots:
         return self._displace(self._other_slots, address)
 
     def enter_site(self, slot: ConnectionSlot, connections_max: int) -> bool:
-        """Count a connection for the site. Returns False if the site has no slot for it."""
+        """Move a connection into the site's slots. Returns False if the site has no slot for it."""
         if slot in self._other_slots:
             if len(self._site_slots) >= connections_max and not self._displace(
                 self._site_slots, slot.address
@@ -68,15 +76,15 @@ class ConnectionSlots:
         return True
 
     def assign(self, slot: ConnectionSlot, owner: str) -> None:
-        """Count a connection of the site for `owner`, the user or address of its latest request."""
+        """Attribute a site connection to `owner`, the user or address of its latest request."""
         if slot in self._site_slots:
             self._site_slots.add(slot, owner)
 
-    def _displace(self, holders: ItemsByOwner[ConnectionSlot], owner: str) -> bool:
-        idle = (slot for slot in holders.items_of_largest_owner() if slot.is_idle())
-        displaced = next(idle, None) or holders.displaced_by(owner)
-        if displaced is None:
+    def _displace(self, slots: ItemsByOwner[ConnectionSlot], owner: str) -> bool:
+        idle = (slot for slot in slots.items_of_largest_owner() if slot.is_idle())
+        evicted = next(idle, None) or slots.displaced_by(owner)
+        if evicted is None:
             return False
-        self.discard(displaced)
-        displaced.end()
+        self.discard(evicted)
+        evicted.end()
         return True

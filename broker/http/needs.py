@@ -1,10 +1,15 @@
-"""Which HTTP routes need a confirmation that the broker is current. site/site.py applies this.
+"""Lists the HTTP paths that a broker may serve only while its metadata is known to be current.
 
-A route needs one if it reads the metadata, which has the topics, users and rights. The Kafka
-requests that it causes also pass the gate of their broker (api/network/gate.py), and the leader of
-the schemas topic confirms its own role (schemas/store.py).
+A broker that has lost contact with the cluster may have old topics, users and ACLs. Before it
+serves a path that reads those, it needs a *confirmation*: other nodes vouch that the broker has not
+been replaced. site/site.py applies this rule.
 
-The table names *sections*: the first segment of a path, or two in the console and the API.
+Two further checks are independent of this table. Each Kafka request that a path causes is checked
+by the broker that serves it (api/network/gate.py). The leader of the schemas topic checks that it
+still leads (schemas/store.py).
+
+The table is keyed by *section*: the first segment of a path, or the first two segments under
+`/console` and `/v1`.
 """
 
 from __future__ import annotations

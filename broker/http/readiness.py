@@ -9,8 +9,11 @@
 A node that starts or drains is not ready. The reasons are sentences for people. They name at most
 `REPLICAS_NAMED_MAX` replicas.
 
-*Serving* asks for less: whether new clients may be sent to the node. It depends on nothing that all
-brokers lose together, such as the quorum.
+The table above lists when each role is ready. *Serving* is a weaker condition: whether new clients
+may be sent to the node. It ignores failures that affect all brokers at once, such as a lost quorum,
+because a load balancer would then have no broker left.
+
+A *problem* is a fault that a part of the node reports, with its cause and remedy.
 """
 
 from __future__ import annotations
@@ -44,7 +47,7 @@ class Flag(Protocol):
 
 
 class BrokerStatus(Protocol):
-    """What the control client knows about this broker."""
+    """This broker's state, as seen by its client of the active controller."""
 
     @property
     def registered(self) -> Flag: ...
@@ -66,8 +69,11 @@ class QuorumStatus(Protocol):
 
 
 class Readiness:
-    """Collects the reasons of all checks, and the problems of the node's parts. While `stage` is
-    set, it is a reason too."""
+    """Combines the checks of a node's parts into its readiness.
+
+    A *check* yields a sentence for each reason why the node is not ready. While `stage` is not
+    None, as during startup, its text is a further reason.
+    """
 
     def __init__(self) -> None:
         self.stage: str | None = "the node is starting"
@@ -83,7 +89,11 @@ class Readiness:
         self._serving_checks.append(check)
 
     def add_catch_up_check(self, check: Callable[[], Iterator[str]]) -> None:
-        """Add a check that counts only until the node has passed all such checks once."""
+        """Add a serving check that applies only until the node has caught up once.
+
+        When `serving_reasons(after_ready=True)` first finds no reason, all these checks are
+        dropped.
+        """
         self._catch_up_checks.append(check)
 
     def serving_reasons(self, *, after_ready: bool) -> list[str]:
@@ -140,7 +150,7 @@ def replica_reasons(state: ClusterState, broker_id: int, *, able_only: bool) -> 
         (topic.name, partition.index)
         for topic in state.topics.values()
         for partition in topic.partitions
-        if broker_id not in partition.isr and broker_id in partition.replicas  # the cheap test
+        if broker_id not in partition.isr and broker_id in partition.replicas  # cheap, so first
         if broker_id in lagging_replicas(partition)
         if not able_only or _can_catch_up(partition, broker_id)
     ]
@@ -170,7 +180,7 @@ def controller_reasons(quorum: QuorumStatus) -> Iterator[str]:
 # live    200 {"status": "live"}        the event loop runs; if it does not, the request fails
 # ready   200 {"status": "ready"}
 #         503 {"status": "not ready", "reasons": ["…", …]}
-# serving the same with "serving" and "not serving"; the query `after=ready` is `after_ready`
+# serving like ready, with "serving" and "not serving"; `?after=ready` sets `after_ready`
 #
 # While the node has problems (ottla/core/health/problems.py), both responses of `ready` also
 # contain "problems": [{"kind": "…", "cause": "…", "remedy": "…", "steps": […]}, …].
@@ -208,7 +218,9 @@ def json_response(status: int, value: Mapping[str, Any]) -> HttpResponse:
 class ProblemLog:
     """Remembers when each kind of problem was logged last.
 
-    Nodes start one after the other, so a missing quorum is no error before `has_formed` is true."""
+    `has_formed` returns whether the quorum has formed. The nodes of a new cluster start one after
+    another, so until then a missing quorum is logged as a warning and not as an error.
+    """
 
     def __init__(self, has_formed: Callable[[], bool] = lambda: True) -> None:
         self._has_formed = has_formed

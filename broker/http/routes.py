@@ -1,4 +1,9 @@
-"""What the HTTP server serves. This module loads neither Starlette nor uvicorn."""
+"""The types and paths that the HTTP server shares with its handlers.
+
+A *route* is a small handler of one path, for health probes or Prometheus. The *site* is the web
+console, the HTTP API and the schema registry. This module imports neither Starlette nor uvicorn, so
+that a node can start without loading them.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,8 @@ REGISTRY_ID: Final = "v1/metadata/id"
 REGISTRY_VERSION: Final = "v1/metadata/version"
 _REGISTRY_ROOTS: Final = frozenset(
     {"subjects", "schemas", "config", "mode", "compatibility", "contexts"}
-    # Clients probe these, and need the registry's own form of a 404.
+    # Ottla does not implement these paths, but registry clients try them and expect a 404 in the
+    # registry's error format.
     | {"associations", "exporters", "dek-registry"}
 )
 
@@ -27,7 +33,7 @@ _REGISTRY_ROOTS: Final = frozenset(
 def is_registry(path: str) -> bool:
     """Whether a path, without the base path, belongs to the schema registry.
 
-    A client whose URL ends with a slash may send two of them.
+    A client whose URL ends with a slash may send a double slash, so outer slashes are ignored.
     """
     path = path.strip("/")
     return path.partition("/")[0] in _REGISTRY_ROOTS or path in (REGISTRY_ID, REGISTRY_VERSION)

@@ -1,8 +1,13 @@
 """The HTTP server: Starlette on uvicorn, on the node's own loop.
 
-The first connection loads both libraries. A node that nobody asks needs neither the time nor the
-memory for them. If the site has a certificate, the first byte of a connection decides whether it
-uses TLS, so that probes and scrapes keep their plain address. Everything has a limit:
+The first connection loads both libraries. A node that receives no HTTP request saves the time and
+the memory for them.
+
+The server has small *routes* for health probes and Prometheus, and the *site*: the web console, the
+HTTP API and the schema registry. If the site has a certificate, the server detects TLS from the
+first byte of each connection. Probes and scrapes can therefore use plain HTTP on the same port.
+
+The *head* of a request is its request line and headers. Everything has a limit:
 
     connections        CONNECTIONS_MAX, and those of the site while they leave descriptors for
                        logs; a new one displaces another (connection_slots.py), or receives a 503
@@ -56,7 +61,7 @@ IDLE_SECONDS_MAX: Final = 120.0
 _ACCEPT_RETRY_SECONDS: Final = 1.0
 """The pause after a failed accept. Most often, the process has no file descriptors left."""
 _LOOP_TURNS_TO_CLOSE: Final = 3
-"""The turns of the loop until a displaced connection has released its descriptor."""
+"""The event loop iterations that a connection needs to release its descriptor when evicted."""
 _TLS_HANDSHAKE: Final = b"\x16"
 
 
@@ -143,7 +148,8 @@ class HttpServer:
                 continue
             slot = self._slots.add(address)
             task = tasks.create_task(self._serve(client, slot))
-            # The task has to begin before it is cancelled, or nothing would close its socket.
+            # The cancellation is deferred so that the task starts first. A task that is cancelled
+            # before it starts never runs, and so would never close its socket.
             slot.end = partial(task.get_loop().call_soon, task.cancel)
             for _ in range(_LOOP_TURNS_TO_CLOSE if is_full else 0):
                 await asyncio.sleep(0)

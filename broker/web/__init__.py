@@ -1,1 +1,4 @@
-"""The console and the HTTP API of a broker. README.md has the map."""
+"""The web process: a broker's child process that serves the console, HTTP API and schema registry.
+
+README.md describes the layout of this package.
+"""

@@ -1,7 +1,10 @@
-"""Adapts `ottla.client` to the web process. The node forwards its requests for the user.
+"""Lets the web process use `ottla.client`, the Kafka client, without opening any connection.
 
-The console thus shows what the command line shows, with the same retries and error messages. No
+The *web process* is the node's child process that serves the console and the HTTP API. Its clients
+hand each Kafka request to the node, which forwards it to the right broker as the HTTP user. No
 password is kept, and the advertised addresses need not be reachable.
+
+The command line uses the same client, so both have the same retries and error messages.
 """
 
 from __future__ import annotations
@@ -28,7 +31,10 @@ REQUEST_MS_MAX: Final = 5_000
 
 
 class NodeNetwork:
-    """Implements `Network` with the calls of `exchange`, which a later request may replace."""
+    """Implements the client's `Network` by sending each Kafka request as a call to the node.
+
+    `exchange` is the current HTTP request. It is replaced when a later request reuses the client.
+    """
 
     def __init__(self, exchange: Exchange) -> None:
         self.exchange = exchange
@@ -75,8 +81,9 @@ class _Transport:
 
 
 class NodeCluster(Cluster):
-    """Sends to this broker each request that any broker can serve, so that a page shows the user's
-    change.
+    """A `Cluster` that sends to the local broker every request that any broker can serve.
+
+    Another broker might not have applied the user's latest change yet, and a page would omit it.
     """
 
     def __init__(self, options: ClientOptions) -> None:

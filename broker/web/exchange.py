@@ -1,4 +1,10 @@
-"""One HTTP request in the web process: its calls to the node, and its response."""
+"""One HTTP request in the web process: its calls to the node, and its response.
+
+The *web process* is the node's child process that serves the console and the HTTP API. It has no
+access to the cluster of its own. A *call* is a message that asks the node for data or an action
+(broker/http/site/messages.py), and the node sends a *reply*. This module also has the path router
+and the concurrency limit that the handlers share.
+"""
 
 from __future__ import annotations
 
@@ -71,14 +77,17 @@ class Exchange:
         """
 
     def close(self) -> None:
-        """Free the request's records. A client that is kept for later still refers to `self`."""
+        """Free the request's body and the replies.
+
+        A pooled Kafka client keeps a reference to this exchange, and would keep them in memory.
+        """
         self.request = msgspec.structs.replace(self.request, body=b"")
         self._incoming_replies = queue.SimpleQueue()
         self._replies.clear()
 
     @property
     def is_idle(self) -> bool:
-        """Whether every call has succeeded, so that no connection of a client awaits a reply."""
+        """Whether no call is pending and none has failed, so that the clients can be reused."""
         return not self._replies and not self._has_failed
 
     def on_reply(self, call_id: int, reply: Reply | None) -> None:
@@ -150,8 +159,10 @@ class Exchange:
             self.request, self._captured_responses = outer, None
 
     def respond(self, response: Response) -> None:
-        """Send the response. If a stream has already begun and failed, break the connection
-        instead.
+        """Send the response.
+
+        If part of a streamed response has been sent already, the connection is aborted instead, so
+        that the client does not take the partial response for a complete one.
         """
         if self._captured_responses is not None:
             self._captured_responses.append(response)
@@ -168,7 +179,7 @@ class Exchange:
             for piece in body:
                 self._has_begun = True
                 self.call(Respond(response.status, headers, piece, has_more=True))
-                del piece  # the next one may take long
+                del piece  # frees it while the next piece is awaited
             body = b""
         self._send(
             encode_frame(self._request_id, 0, Respond(response.status, headers, body, False))
@@ -198,10 +209,10 @@ class Router(Generic[T]):
 
 
 class ConcurrencyLimit:
-    """Limits concurrent requests: `size` for one user, and 1.5 times `size` for all
-    (`FairShareBudget`).
+    """Limits concurrent requests to `size` for one user, and to 1.5 times `size` for all users.
 
-    A request beyond the limit is refused with status 503.
+    `FairShareBudget` does the counting. A request beyond the limit is refused with status 503, and
+    `what` names the kind of request in that error.
     """
 
     def __init__(self, size: int, what: str) -> None:

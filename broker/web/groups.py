@@ -1,4 +1,7 @@
-"""The progress of a group of any type, and resets of its offsets."""
+"""Reads a group's offsets and lag, and plans and applies offset resets.
+
+The console and the HTTP API share this code, which handles every type of group.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +47,8 @@ class GroupView:
         """The partitions that exist, and that the group has an offset or a member for."""
 
     def progress(self) -> list[Progress]:
-        # A refused fetch would leave an entry in the audit log at every refresh of a page.
+        # The oldest unread record is fetched only from topics that the user may read. A denied
+        # fetch would add an entry to the audit log at every refresh of the page.
         return progress_of(
             self._user.admin,
             Positions(self.group, self.rows),
@@ -57,7 +61,9 @@ class GroupView:
         """Plan a reset. Return the new offsets, a note on how a time was interpreted, and a
         warning.
 
-        If `topic` is None, the plan covers all topics of the group.
+        `text` is the target as the user typed it, such as `earliest`, an offset, a time, or a
+        *cursor* of partition:offset pairs. If `topic` is None, the plan covers all topics of the
+        group.
         """
         count = None if topic is None else len(self._user.topic(topic).partitions)
         to = parse_position(text, now_ms=round(time.time() * 1000), partitions=count)

@@ -1,4 +1,9 @@
-"""The web process: it receives the frames of its node, and serves each request in a thread."""
+"""The entry point of the web process, which serves the console, HTTP API and schema registry.
+
+A node starts this child process on demand, and passes it HTTP requests over a socket
+(broker/http/site/messages.py). Each request is served in a thread, which asks the node for data
+over the same socket.
+"""
 
 from __future__ import annotations
 
@@ -34,16 +39,23 @@ from storage.process.memory_use import process_bytes
 logger = logging.getLogger(__name__)
 
 THREADS_MAX: Final = 256
-"""The most threads for one user. Readers and pages have lower limits, which leave threads for other
+"""The most threads for one user.
+
+Record readers and console pages have lower limits of their own, so that threads remain for other
 requests.
 """
 WRITERS_MAX: Final = 64
-"""The most requests of one user that produce at once. Each thread has a client, whose first request
-makes about eight calls. More threads would prolong a burst, and make their attempts time out.
+"""The most requests of one user that produce at once.
+
+Each thread needs its own Kafka client, whose first request makes about eight calls to the node.
+With more threads, a burst of requests would take longer, and produce attempts would time out.
 """
 _PRODUCE_PATH_SUFFIXES: Final = ("/records", "/batches")
 GIL_SWITCH_SECONDS: Final = 0.001
-"""How long a search keeps the interpreter's lock from a request that has received a reply."""
+"""The interpreter's thread switch interval.
+
+It bounds how long a CPU-bound search holds the GIL while another request is ready to continue.
+"""
 GARBAGE_BYTES_MAX: Final = 16 * 1024 * 1024
 """If the process has grown by this much, the end of a request starts a garbage collection."""
 _NICENESS: Final = 5
@@ -117,8 +129,9 @@ class Server:
     def _collect_if_grown(self) -> None:
         """Collect garbage if the process has grown by more than GARBAGE_BYTES_MAX.
 
-        Templates and readers leave records in reference cycles. Python starts a collection by the
-        number of objects, regardless of their size.
+        Templates and readers leave records in reference cycles. Python triggers its own collections
+        by the number of objects and not by their size, so a few large records could stay in memory
+        for a long time.
         """
         used_bytes = process_bytes(os.getpid())
         if used_bytes > self._baseline_memory_bytes + GARBAGE_BYTES_MAX:

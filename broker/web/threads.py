@@ -1,4 +1,7 @@
-"""The threads of the web process, and their division among users."""
+"""A thread pool that shares the web process's threads fairly among the users of HTTP.
+
+An *owner* is the user, or the client address, to whom a request is attributed.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +16,8 @@ from broker.ports.fair_share import FairShareBudget
 class FairThreadPool:
     """Runs work in threads, at most `owner_max` at once for one owner.
 
-    Further work waits in its owner's queue, and the owners take turns. The node's limit of
-    connections bounds the queues.
+    Further work waits in its owner's queue, and the owners take turns. The queues need no limit of
+    their own, because the node limits the number of HTTP connections.
     """
 
     def __init__(self, owner_max: int) -> None:

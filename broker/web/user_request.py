@@ -1,4 +1,9 @@
-"""Gives a request handler Kafka clients and reports that act with the rights of its user."""
+"""Gives a request handler Kafka clients and reports that act with the rights of its user.
+
+Handlers of the console and the HTTP API run in the web process, a child of the node. They reach the
+cluster only through *calls* to the node (broker/http/site/messages.py). A *right* is a permission
+that ACLs grant.
+"""
 
 from __future__ import annotations
 
@@ -27,21 +32,25 @@ from ottla.core.security.acls import CLUSTER_NAME, Operation, ResourceType
 IDLE_CLIENTS_MAX: Final = 256
 """The limit on idle clients that are kept for later requests."""
 CACHED_ENTRIES_MAX: Final = 2_000
-"""A client that knows more partitions and rights than this is not kept."""
+"""The most partitions and rights that a client may have cached and still be reused."""
 
 
 class UserRequest:
-    """Clients and reports with the rights of the user. The node checks every call.
+    """The Kafka clients and reports that a handler uses on behalf of one user.
 
-    `may` and `require` therefore only decide what a page offers, and make errors clear.
+    The node authorizes every call itself. `may` and `require` therefore do not enforce security.
+    They only determine what a page offers, and make errors clear.
     """
 
     def __init__(self, exchange: Exchange, client_id: str) -> None:
         self._network = NodeNetwork(exchange)
         self.principal = exchange.request.principal or ""
         self.groups = exchange.request.groups
-        """The groups that the user's token names. Whatever is kept for a user is kept by principal
-        and groups, since two tokens of one principal can have different rights."""
+        """The groups that the user's token names.
+
+        Caches must be keyed by principal and groups, because two tokens of one principal can have
+        different rights.
+        """
         self.options = ClientOptions(
             client_id=client_id,
             timeout_ms=OPERATION_MS_MAX,
@@ -145,7 +154,10 @@ class UserRequest:
             raise
 
     def check_partition(self, name: str, index: int) -> None:
-        """Refuse an unknown partition at once. A client would wait for it to appear."""
+        """Raise an error at once if the partition does not exist.
+
+        The Kafka client would instead wait for the partition to appear.
+        """
         count = len(self.topic(name).partitions)
         if not 0 <= index < count:
             raise ProtocolError(
@@ -158,6 +170,7 @@ class UserRequest:
         return self.node.call(messages.ListTopics())
 
     def logs(self, wanted: Mapping[str, range], *, details: bool = True) -> LogFacts:
+        """Return the offsets and sizes of the `wanted` partition indexes of each topic."""
         ranges = {name: (indexes.start, indexes.stop) for name, indexes in wanted.items()}
         return self.node.call(messages.DescribeLogs(ranges, details))
 
@@ -178,7 +191,8 @@ class UserRequest:
 class UserRequestPool:
     """Keeps clients for later requests of their user, until the metadata changes.
 
-    A request that produces then needs one call, instead of five.
+    A reused client has cached its metadata and rights, so a produce request needs one call to the
+    node instead of five.
     """
 
     def __init__(self, client_id: str) -> None:

@@ -1,4 +1,9 @@
-"""Serves the Kafka requests that the console and the HTTP API send for their users."""
+"""Serves the Kafka requests that the console and the HTTP API send for their users.
+
+The *gateway* (gateway.py) delivers each request as a `Forward` message, from this broker or from
+the broker that received the HTTP request. A user is *cut off* if an administrator has revoked the
+user's access to the cluster.
+"""
 
 from __future__ import annotations
 
@@ -37,9 +42,11 @@ class ForwardedRequestHandler:
         self.session = lru_cache(SESSIONS_MAX)(_new_session)
 
     async def serve(self, forward: Forward) -> tuple[memoryview, int]:
-        """Serve a request. Returns the response without its length, and the user's pause in ms.
+        """Serve a request. Returns the response without its length prefix, and the throttle time in
+        ms.
 
-        Raises NETWORK_EXCEPTION wherever a client would lose its connection.
+        Raises NETWORK_EXCEPTION in every case in which the broker would close the connection of an
+        ordinary Kafka client.
         """
         if not self._server.is_serving:
             raise not_serving_error()
@@ -60,20 +67,23 @@ class ForwardedRequestHandler:
             response = out if parts is None else await asyncio.to_thread(_join_parts, parts)
         except (CloseConnection, DecodeError, OSError) as error:
             raise ProtocolError(ErrorCode.NETWORK_EXCEPTION, str(error)) from error
-        self._check_admitted(forward.principal)  # a fetch may have waited
+        self._check_admitted(forward.principal)  # the user may have been cut off meanwhile
         throttle_ms = max(exchange.throttle_ms, getattr(exchange.reply, "throttle_time_ms", 0))
         return memoryview(response)[SIZE_BYTES:], throttle_ms
 
     def _check_admitted(self, principal: str) -> None:
-        """Raise NETWORK_EXCEPTION if the user is cut off. The forwarding broker may not
-        know yet."""
+        """Raise NETWORK_EXCEPTION if the user is cut off.
+
+        The forwarding broker checks this too, but its metadata may not contain the cut-off yet.
+        """
         if not self._metadata.state.admits(principal):
             raise ProtocolError(ErrorCode.NETWORK_EXCEPTION, "the user is cut off")
 
     async def _complete(self, exchange: Exchange) -> None:
         pending: Any = exchange.reply
         if isinstance(pending, Coroutine):
-            # As for a connection that is lost, a task runs to its end, but sends no more commands.
+            # If the caller is cancelled, the handler's task still runs to its end, but sends no
+            # further commands to the controller. The same happens when a Kafka client disconnects.
             abandoned = asyncio.Event()
             if exchange.route.api_entry.is_command:
                 pending = run_while_client_waits(abandoned.is_set, pending)
@@ -108,7 +118,10 @@ def _new_session(principal: str, host: str, listener_name: str, groups: frozense
 
 
 def _join_parts(parts: list[Part]) -> bytes:
-    """Read the slices of log files. Blocks on the disk."""
+    """Join the parts of a response, reading those that are slices of log files.
+
+    This function blocks on the disk.
+    """
     pieces = []
     for part in parts:
         if isinstance(part, bytes | bytearray | memoryview):

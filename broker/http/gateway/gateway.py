@@ -1,7 +1,15 @@
-"""Calls any broker for a user of HTTP, and serves the calls of other brokers (proto/gateway.proto).
+"""The gateway, through which the console and the HTTP API reach every broker of the cluster.
+
+It sends calls on behalf of HTTP users, and serves the calls of other brokers' gateways
+(proto/gateway.proto).
 
 Calls to other brokers use the internal listener, where nodes prove that they belong to the cluster.
 No password is therefore kept or sent on, and the advertised addresses need not be reachable.
+
+A *pulse* is a broker's report of its traffic counters, group lags, disks and problems. A broker is
+*confirmed* while other nodes vouch that it has not been replaced. If no controller does, a
+`Verdict` holds the other brokers' responses, including whether the broker's metadata is still
+current.
 """
 
 from __future__ import annotations
@@ -48,7 +56,10 @@ if TYPE_CHECKING:
 CALLS_MAX: Final = 4_096
 """The most calls of one other broker that are served at once. Many wait for replicas or records."""
 THROTTLE_SECONDS_MAX: Final = 2.0
-"""A request waits this long for its quota. If that is not enough, it is refused."""
+"""The longest time for which a throttled request is delayed.
+
+If the user's throttle time is longer, the request fails with `QuotaExceeded`.
+"""
 THROTTLE_ENTRIES_MAX: Final = 10_000
 
 
@@ -66,9 +77,9 @@ class _Schemas(NamedTuple):
 
 
 class Gateway:
-    """Calls between brokers for HTTP users.
+    """Sends and serves the calls that brokers make to each other on behalf of HTTP users.
 
-    The caller limits every wait.
+    No method has a timeout, so the caller must apply one.
 
     Calls raise ProtocolError NETWORK_EXCEPTION if the broker does not respond.
     """
@@ -86,9 +97,9 @@ class Gateway:
         )
         self._opened: tuple[Server, ForwardedRequestHandler] | None = None
         self._throttled_until: OrderedDict[tuple[str, int, bytes], float] = OrderedDict()
-        """Until when a principal may not send an API to a broker, in monotonic seconds."""
+        """When each throttle ends, in monotonic seconds, by (principal, broker id, API key)."""
         self.on_session: Callable[[ConsoleSession], ConsoleSession] | None = None
-        """Serves `share_session` of other brokers."""
+        """The handler for console sessions that other brokers send with `share_session`."""
         self._schemas: _Schemas | None = None
         services.schemas = lambda: self._load_schemas().follower
 
@@ -121,7 +132,10 @@ class Gateway:
         return self._require_open()[1].session(principal, host, listener_name, groups)
 
     async def is_current(self, *, for_registry: bool = False) -> bool:
-        """Whether other nodes confirm this broker's metadata. In doubt, this waits for them."""
+        """Whether other nodes confirm that this broker's metadata is current.
+
+        If the broker is not confirmed at the moment, this method waits for their verdict.
+        """
         confirmation = self.broker.services.confirmation
         if confirmation is None or confirmation.is_confirmed():
             return True
@@ -131,7 +145,10 @@ class Gateway:
         return self._serves_registry(verdict) if for_registry else verdict.is_metadata_current
 
     def serving_reasons(self) -> Iterator[str]:
-        """Yield a reason if this broker refuses all HTTP requests, and is not isolated."""
+        """Yield a reason for `/health/serving` if this broker refuses all HTTP requests.
+
+        Yields nothing if the broker is isolated from the other nodes.
+        """
         confirmation = self.broker.confirmation
         verdict = confirmation.current_verdict
         if verdict and not (confirmation.is_isolated or self._serves_registry(verdict)):
@@ -140,7 +157,9 @@ class Gateway:
     def _serves_registry(self, verdict: Verdict) -> bool:
         """Whether the registry may be served under this verdict.
 
-        The registry uses only its topic, whose leader confirms its own role.
+        The schema registry reads only the schemas topic, and that topic's leader checks for itself
+        that it still leads. Old metadata is therefore harmless if the topic exists and this broker
+        is not isolated.
         """
         topic_ids = self.broker.services.metadata.state.topic_ids
         has_topic = self.broker.settings.web.schemas_topic in topic_ids
@@ -148,7 +167,7 @@ class Gateway:
         return verdict.is_metadata_current or (has_topic and not is_isolated)
 
     async def forward(self, broker_id: int, session: Session, frame: bytes) -> memoryview:
-        """Send a Kafka request and return its response, both without a length.
+        """Send a Kafka request and return its response, both without a length prefix.
 
         Raises QuotaExceeded if the user would have to wait too long for its quota.
         """
@@ -165,7 +184,8 @@ class Gateway:
             response, throttle_ms = await self._require_open()[1].serve(forward)
         else:
             if session.groups:
-                # An earlier release would ignore the groups, and so the entries that deny to them.
+                # A broker of an earlier release would ignore the user's groups, and would therefore
+                # miss ACLs that deny access to those groups.
                 state = self.broker.services.metadata.state
                 if fault := level_fault(state, Level.USER_GROUPS, "the groups of a token need"):
                     raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)

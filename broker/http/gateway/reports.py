@@ -2,7 +2,8 @@
 
 A *pulse* is the periodic report of a broker's traffic counters, group lags, disks and problems.
 
-A report is not filtered. site/views.py passes on only what a user may see.
+Reports include all topics and groups. site/views.py later removes what the user has no right to
+see. The calls of `pause()` mark where a long loop may let the event loop run.
 """
 
 from __future__ import annotations
@@ -105,13 +106,14 @@ async def _add_disks(broker: Broker, report: Pulse) -> None:
             path=directory.path, offline=directory.offline, total_bytes=-1, free_bytes=-1
         )
         if not directory.offline:
-            with contextlib.suppress(OSError):  # also the time-out
+            with contextlib.suppress(OSError):  # TimeoutError is an OSError too
                 async with asyncio.timeout(DISK_SECONDS_MAX):
                     space = await asyncio.to_thread(manager.disk_space, directory)
                 disk.total_bytes, disk.free_bytes = space
 
 
 def describe_logs(broker: Broker, request: LogsRequest) -> Logs:
+    """Return the offsets and sizes of this broker's replicas of the requested partitions."""
     report = Logs()
     for topic_range in request.topics:
         topic_logs = report.topics.add()

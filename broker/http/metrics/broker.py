@@ -1,4 +1,7 @@
-"""All metrics of a broker, package by package."""
+"""Collects all Prometheus metrics of a broker, by calling the collectors in this folder.
+
+A *family* is one metric with all its series. A yielded None lets the event loop do other work.
+"""
 
 from __future__ import annotations
 
@@ -84,7 +87,9 @@ def broker_families(
     yield from runtime_families([broker.groups.runtime, broker.transactions.runtime, share_runtime])
     yield from delivery_families(share_leader.partitions if share_leader else None, left_out)
     yield from dead_letter_families(broker.dead_letters)
-    # This precedes `group_families`, which asks other brokers for the bounds that both missed.
+    # The share lags must be collected before `group_families`. Both look up offsets of partitions
+    # on other brokers in a cache, and `group_families` ends by requesting the offsets that were
+    # missing.
     bounds_of = partial(log_bounds, broker.replicas, broker.remote_ends)
     yield from share_lag_families(share_runtime.machines(), metadata.state, bounds_of, left_out)
     yield from group_families(broker.groups, broker.replicas, broker.remote_ends, left_out)

@@ -1,4 +1,9 @@
-"""Metrics that show whether other nodes confirm that the broker has not been replaced."""
+"""Metrics that show whether other nodes confirm that the broker has not been replaced.
+
+A broker is *confirmed* while the active controller or the other brokers vouch for it. Otherwise it
+is *in doubt*, and requests wait while it asks them. An *isolated* broker may be cut off from the
+cluster, and no other replica confirms any of its partitions.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Metrics of a controller: its quorum, its copy of the metadata and, if active, the cluster."""
+"""Metrics of a controller: its quorum, its copy of the metadata and, if active, the cluster.
+
+A *family* is one Prometheus metric with all its series. A yielded None lets the event loop do other
+work. *Healing* is the automatic replacement of a dead broker's replicas.
+"""
 
 from __future__ import annotations
 
@@ -179,7 +183,10 @@ def _metadata_families(state: ClusterState, counts: _PartitionCounts) -> Iterato
 
 
 def _offline_families(counts: _PartitionCounts) -> Iterator[Family]:
-    """Yield the replica counts of the partitions that have no leader to report them."""
+    """Yield the replica counts of partitions without a leader.
+
+    A partition's leader normally reports these counts, so the controller fills the gap.
+    """
     yield LongFamily(
         GaugeMetricFamily(
             "ottla_controller_offline_replicas", "Replicas of a partition without a leader."

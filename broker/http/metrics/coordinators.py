@@ -1,4 +1,8 @@
-"""Metrics of the groups and transactions that this broker coordinates, and of their loading."""
+"""Prometheus metrics of the consumer groups and transactions that this broker coordinates.
+
+They also cover how coordinators load their state from the internal topics. A *family* is one metric
+with all its series. A yielded None lets the event loop do other work.
+"""
 
 from __future__ import annotations
 
@@ -134,8 +138,10 @@ def _lag_families(
 ) -> Iterator[Family | None]:
     """Yield the lag metrics, with a series for each group and topic, up to GROUP_TOPICS_MAX.
 
-    The metrics in offsets count as kafka_exporter does. A group and topic has series for all its
-    partitions or, beyond GROUP_PARTITIONS_MAX, for none: a sum over some of them would be too low.
+    The metrics whose names end in `_offsets` compute the lag as kafka_exporter does. If the
+    partitions of a (group, topic) pair would exceed GROUP_PARTITIONS_MAX, the pair gets no
+    per-partition series at all. With only some of its partitions, a dashboard's sum would be too
+    low.
     """
     lags: list[tuple[str, int, int]] = []
     offset_lags: list[tuple[str, int]] = []
@@ -157,7 +163,8 @@ def _lag_families(
             unknown += known_lag is None
             if offset is not None:
                 bounds = log_bounds(replicas, remote, topic, index)
-                # The high watermark may be older than the commit.
+                # The known high watermark may be older than the commit, which would make the lag
+                # negative.
                 offset_lag_by_index[index] = None if bounds is None else max(0, bounds[1] - offset)
             entries += 1
             if entries % ENTRIES_PER_PAUSE == 0:

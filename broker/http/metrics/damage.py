@@ -1,4 +1,8 @@
-"""Metrics of damaged data on the disks, of its repair, and of the scrubber that finds it."""
+"""Metrics of damaged data on the disks, of its repair, and of the scrubber that finds it.
+
+The *scrubber* periodically reads all logs to detect corruption. A damaged *range* is a range of
+offsets in one log that cannot be read.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Metrics of the free space on the disks of log directories and of the metadata folder."""
+"""Metrics of the free space on the disks of log directories and of the metadata folder.
+
+A disk's *headroom* is the bytes and inodes that producers can still add to it. Its *incoming* bytes
+are those that reassignments and lagging replicas still have to copy to it.
+"""
 
 from __future__ import annotations
 

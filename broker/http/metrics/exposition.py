@@ -1,8 +1,10 @@
 """Encodes metrics in the text formats of Prometheus, in small pieces. This module does no I/O.
 
-Between two pieces the event loop can do other work, so no piece takes longer than a millisecond.
-The library prometheus_client writes a whole page at once, and takes 5 to 20 µs for each line. Here
-it writes the head of each family and the labels of each series, which are kept for the next page:
+The caller lets the event loop run between two pieces, and no piece takes more than a millisecond to
+encode. prometheus_client would write a whole page at once, at 5 to 20 µs a line. This module
+therefore uses the library only for the labels of each series and for the *head* (the comment lines)
+of each metric family, and caches both for the next scrape. The head is part of a family's first
+piece:
 
     # HELP ottla_partitions Replicas on this broker.       the head, only of the first piece
     # TYPE ottla_partitions gauge
@@ -38,8 +40,9 @@ _format_float: Final[Callable[[float], str]] = (
     floatToGoString  # the function has no type annotations
 )
 
-# The other parameters are ignored: the library fails on "version=x", and the escapings "dots" and
-# "values" would change names that need no escaping.
+# Matches the parameters that are removed from an Accept header before the library reads it. The
+# library fails on a malformed version such as "version=x", and the escapings "dots" and "values"
+# would change names that need no escaping.
 _OTHER_PARAMETERS: Final = re.compile(
     r";(?!\s*(?:version=\d{1,3}\.\d{1,3}\.\d{1,3}|escaping=allow-utf-8)\s*(?:[;,]|$))[^;,]*",
     re.ASCII,

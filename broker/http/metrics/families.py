@@ -1,9 +1,10 @@
 """The metric families that collectors yield, and the caps on their number of series.
 
-For each metric a collector yields a GaugeMetricFamily, CounterMetricFamily or
-HistogramMetricFamily. If users decide how many series the metric has, the collector yields a
-`LongFamily`. A collector that counts for a long time yields None now and again, so that the event
-loop can do other work.
+A *family* is one Prometheus metric with all its series. A *collector* is a generator that runs at
+each scrape of `/metrics`. For each metric it yields a GaugeMetricFamily, CounterMetricFamily or
+HistogramMetricFamily. If the number of series grows with the number of topics, partitions, groups
+or clients, the collector yields a `LongFamily`. A collector that runs for a long time yields None
+now and again, so that the event loop can do other work.
 """
 
 from __future__ import annotations
@@ -28,7 +29,8 @@ HISTOGRAM_BITS: Final = (18, 20, 22, 24, 26, 28, 30, 32, 34)
 LABEL_CACHE_SIZE: Final = 24_576
 """How many label texts are cached.
 
-This must exceed all caps on series together. Otherwise a page evicts what the next page needs.
+This must exceed all caps on series together. Otherwise each scrape would evict the labels that the
+next scrape needs.
 """
 
 _CounterOrGauge = TypeVar("_CounterOrGauge", CounterMetricFamily, GaugeMetricFamily)
@@ -50,8 +52,8 @@ _CAPPED_KINDS: Final = (
 class LongFamily:
     """A metric with a series for each partition, topic, group or client.
 
-    The library takes 5 to 20 µs for a line of text and needs all samples at once. Lines of this
-    family take 0.3 µs each, and `samples` may be a generator, which is read once.
+    prometheus_client takes 5 to 20 µs for a line of text and needs all samples at once. Lines of
+    this family take 0.3 µs each, and `samples` may be a generator, which is read once.
     """
 
     head: CounterMetricFamily | GaugeMetricFamily
@@ -108,16 +110,21 @@ def label_text(*labels: tuple[str, str]) -> str:
 
 _BUCKET_BOUNDS: Final = tuple(repr(2**bits / 1e9) for bits in HISTOGRAM_BITS)
 
-# Caps on series whose number depends on users. The first N are shown, the others only counted.
+# The constants `TOPICS_MAX` to `GROUP_PARTITIONS_MAX` cap the series of a page. The first items up
+# to a cap get series, and the remaining items are only counted.
 
 
 class OmittedSeriesCounts:
-    """How many items the caps have left out of one page, by kind. It is written last."""
+    """How many items the caps have left out of one scrape, by kind.
+
+    Its metric comes after the others, because the counts are complete only then.
+    """
 
     def __init__(self) -> None:
         self._counts = dict.fromkeys(_CAPPED_KINDS, 0)
 
     def note(self, kind: str, count: int) -> None:
+        """Store how many items of `kind` were left out. A negative `count` is stored as 0."""
         self._counts[kind] = max(count, 0)
 
     def families(self) -> Iterator[Family]:

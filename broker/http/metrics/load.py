@@ -14,8 +14,9 @@ from ottla.core.health.load import BrokerLoad
 def load_families(load: BrokerLoad, *, has_token: bool, is_open: bool) -> Iterator[Family]:
     """Yield the metrics of the broker's load and of its busiest clients.
 
-    Without a token, everyone can read the page. The page then names only anonymous clients, and
-    only if the cluster has no access control (`is_open`).
+    `has_token` is whether `/metrics` requires a token. If it does not, everyone can read the
+    metrics. They then list only anonymous clients, and only if the cluster has no access control
+    (`is_open`).
     """
     yield GaugeMetricFamily(
         "ottla_broker_utilization_ratio",

@@ -1,4 +1,8 @@
-"""Metrics of mirror links. Only the broker that runs the links reports samples."""
+"""Metrics of mirror links. Only the broker that runs the links reports samples.
+
+A *mirror link* is the connection through which this cluster copies the topics of one source
+cluster.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The page `/metrics`. It is made in slices, so that a scrape never blocks the loop for long."""
+"""Renders the Prometheus page `/metrics` without blocking the event loop for long.
+
+The work is split into *slices* of about a millisecond, and other tasks run between two slices.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +31,11 @@ Collector = Callable[[], Iterable[Family | None]]
 
 
 class MetricsPage:
-    """All collectors of a node. They run on the event loop, and may be generators. The data over
-    which they iterate may change between two samples, so they have to allow for that."""
+    """Renders the metrics of all collectors of a node.
+
+    Collectors run on the event loop, and may be generators. Other tasks run between their yields,
+    so a collector must tolerate changes to the data over which it iterates.
+    """
 
     def __init__(self, collectors: Sequence[Collector], started: float) -> None:
         """`collectors` may grow later. `started` is when the process started, in seconds."""

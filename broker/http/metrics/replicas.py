@@ -1,4 +1,8 @@
-"""Metrics of this broker's partitions: traffic, ISR, offsets, lag, producers and transactions."""
+"""Metrics of this broker's partitions: traffic, ISR, offsets, lag, producers and transactions.
+
+A *family* is one Prometheus metric with all its series. A yielded None lets the event loop do other
+work.
+"""
 
 from __future__ import annotations
 
@@ -78,7 +82,8 @@ def topic_families(
 ) -> Iterator[Family | None]:
     """Yield the traffic metrics, with a series for each topic, up to TOPICS_MAX.
 
-    The broker's totals also include deleted topics and those beyond the cap, so they never fall.
+    The broker-wide counters also include deleted topics and topics beyond the cap, so that these
+    counters never decrease.
     """
     topics = state().topics
     labelled: list[tuple[str, TopicTraffic]] = []
@@ -109,10 +114,10 @@ def replica_families(
     """Yield the broker's totals, and then a series for each partition, up to PARTITIONS_MAX."""
     partitions = replicas.partitions
     roles: list[Role] = []
-    under_replicated = below_factor = under_min_isr = 0
+    under_replicated = below_replication_factor = under_min_isr = 0
     lags: dict[int, int] = {}
     labelled: list[tuple[str, Partition, Log]] = []
-    slowest: list[tuple[str, int]] = []
+    largest_lags: list[tuple[str, int]] = []
     for number, partition in enumerate(partitions, 1):
         machine, log = partition.machine, partition.log
         label = ""
@@ -122,7 +127,7 @@ def replica_families(
         roles.append(machine.role)
         if machine.role is Role.LEADER:
             under_replicated += bool(lagging_replicas(partition))
-            below_factor += len(partition.isr) < _replication_factor(partition)
+            below_replication_factor += len(partition.isr) < _replication_factor(partition)
             under_min_isr += not machine.enough_replicas
             largest_lag = 0
             for follower_id, follower in machine.followers.items():
@@ -132,7 +137,7 @@ def replica_families(
                     lag = 0
                 lags[follower_id] = max(lags.get(follower_id, 0), lag)
             if label:
-                slowest.append((label, largest_lag))
+                largest_lags.append((label, largest_lag))
         if number % ENTRIES_PER_PAUSE == 0:
             yield None
     yield with_series(
@@ -163,7 +168,7 @@ def replica_families(
     yield GaugeMetricFamily(
         "ottla_partitions_below_replication_factor",
         "Partitions led here with fewer in-sync replicas than their replication factor.",
-        below_factor,
+        below_replication_factor,
     )
     yield GaugeMetricFamily(
         "ottla_partitions_under_min_isr",
@@ -187,7 +192,7 @@ def replica_families(
             "ottla_partition_replica_lag_records",
             "Records of a partition led here that its slowest follower has not yet confirmed.",
         ),
-        slowest,
+        largest_lags,
     )
 
 
@@ -258,7 +263,10 @@ def _start_offset(partition: Partition, log: Log) -> int:
 
 
 def _lag(log: Log | None, position: int | None) -> int:
-    """Return the lag of a follower at `position`. Without a position, it lags by the whole log."""
+    """Return the lag in offsets of a follower whose log ends at `position`.
+
+    If the position is unknown, the lag is the length of the whole log.
+    """
     if log is None:
         return 0
     start = log.log_start_offset
@@ -291,14 +299,15 @@ def producer_families(limit: ProducerLimit) -> Iterator[Family]:
 
 # Transactions that are open in partitions, even if no coordinator knows them.
 #
-# No coordinator ends a transaction that hangs in a partition (KIP-664). Consumers of committed
-# records still wait for it, so the leader of the partition reports it.
+# A transaction *hangs* if it is open in a partition but unknown to its coordinator, which therefore
+# never ends it (KIP-664). It still blocks `read_committed` consumers, so the partition's leader
+# reports it.
 
 
 def open_transaction_families(replicas: ReplicaManager, clock: Clock) -> Iterator[Family | None]:
     silent_since_ms: int | None = None
     for number, partition in enumerate(replicas.partitions, 1):
-        log = partition.log  # only its source can end a mirrored transaction
+        log = partition.log  # only the source cluster can end a mirrored transaction
         if partition.machine.role is Role.LEADER and log is not None and not log.config.is_mirrored:
             seen_ms = log.producers.first_open_seen_ms()
             if seen_ms is not None and (silent_since_ms is None or seen_ms < silent_since_ms):

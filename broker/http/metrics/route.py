@@ -1,4 +1,7 @@
-"""The route `/metrics`."""
+"""The HTTP route `/metrics`: it checks a scrape's token and limits concurrent scrapes.
+
+The parts of a node register themselves here at startup. page.py renders their metrics.
+"""
 
 from __future__ import annotations
 
@@ -32,18 +35,19 @@ if TYPE_CHECKING:
 SCRAPES_MAX: Final = 16
 """The most concurrent scrapes from one address.
 
-The scrapes of all addresses together still leave connections for probes.
+The limit is shared among addresses, so that scrapes leave connections free for health probes.
 """
 
 
 class MetricsRoute:
     """The route `/metrics` of a node, and the components that it reads.
 
-    The files beside this one, and the library that they use, are loaded with the first request. A
+    The other modules of this package, and prometheus_client, are loaded with the first request. A
     node without monitoring needs neither the time nor the memory for them.
 
-    A component can be added at any time, also after the first request. With a `token`, a
-    request has to show it as a bearer token (RFC 6750)."""
+    A component can be added at any time, also after the first request. With a `token`, a request
+    has to send that token as a bearer token (RFC 6750).
+    """
 
     def __init__(self, token: str | None = None) -> None:
         self._token = None if token is None else token.strip().encode()
@@ -108,7 +112,11 @@ class MetricsRoute:
         self._collectors.append(collect)
 
     def add_disks(self, headroom: Callable[[], Iterable[Headroom]]) -> None:
-        """Add the disks of one role. The roles of a node share the same metrics."""
+        """Add the disks of one role, broker or controller.
+
+        The disks of both roles become series of the same metrics, so only one collector is
+        registered.
+        """
 
         def collect() -> Iterable[Family | None]:
             from broker.http.metrics.disks import disk_families

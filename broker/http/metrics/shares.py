@@ -1,8 +1,12 @@
 """Metrics of share groups: their deliveries, their lag and their dead letters.
 
-A partition's leader counts deliveries. The share coordinator reports the lag, since it always has
-the state: a leader loads a share partition only while members fetch from it. Either way, the
-partitions of one topic are spread over brokers, and the series of all brokers have to be summed.
+A partition's leader counts deliveries. The share coordinator reports the lag, because it always has
+the group's state. The leader loads that state only while members fetch from the partition. For both
+kinds of metric, the partitions of one topic are spread over brokers, and the series of all brokers
+have to be summed.
+
+A *dead letter* is a copy, in another topic, of a record that a group has given up on. A yielded
+None lets the event loop do other work.
 """
 
 from __future__ import annotations
@@ -51,7 +55,8 @@ _COUNTERS: Final = (
 def delivery_families(
     loaded: LoadedPartitions | None, left_out: OmittedSeriesCounts
 ) -> Iterator[Family | None]:
-    """Yield the delivery metrics of share groups. At the cap, groups that fetch come first.
+    """Yield the delivery metrics of share groups. If there are more than GROUP_TOPICS_MAX (group,
+    topic) pairs, the pairs that are being fetched get series first.
 
     `loaded` is None until the first ShareFetch.
     """

@@ -8,4 +8,7 @@ proxies.py, base_path.py          find the client's address and URL behind a rev
 logins.py, sessions.py            authenticate the user
 sign_on.py, openid.py             authenticate the user through an OpenID provider
 history.py, samples.py, logs.py   combine the reports of all brokers
+
+The *web process* is a child process of the node that renders pages and responses. It makes *calls*
+back to the node for all data.
 """

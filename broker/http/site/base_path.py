@@ -1,4 +1,7 @@
-"""The path under which a proxy offers the site (http.base.path). Every broker loads this."""
+"""Handles `http.base.path`, the URL prefix under which a reverse proxy offers the console and API.
+
+Every broker imports this module at startup, whereas most of this package is loaded on demand.
+"""
 
 
 def without_base(path: str, base: str) -> str:

@@ -1,8 +1,9 @@
-"""Keeps the pages of other sites from using a browser's access to the cluster. Pure.
+"""Protects the console and the HTTP API from malicious web pages that a user's browser has open.
 
-A page can point its own host name at 127.0.0.1 (DNS rebinding), and the browser then treats the
-broker as that page's server. The Host header shows this. A page can also send requests whose
-responses it cannot read. The Origin and Sec-Fetch-Site headers show that.
+Such a page can point its own host name at 127.0.0.1 (DNS rebinding), and the browser then treats
+the broker as that page's server. `check_host` detects this from the Host header. A page can also
+send cross-site requests whose responses it cannot read. `check_origin` detects those from the
+Origin and Sec-Fetch-Site headers. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -34,13 +35,17 @@ def check_host(host_header: str | None, allowed_hosts: Collection[str]) -> None:
 
 
 def check_origin(method: str, headers: Mapping[str, str], *, is_page: bool) -> None:
-    """Allow programs, the console's own pages, and links that a person follows to a page."""
-    site = headers.get("sec-fetch-site")
-    if site is not None:
+    """Raise Problem 403 if a page of another site made the browser send this request.
+
+    Requests from programs and from the console's own pages are allowed. So is a link from another
+    site that a person follows to a console page (`is_page`).
+    """
+    fetch_site = headers.get("sec-fetch-site")
+    if fetch_site is not None:
         is_link = is_page and method == "GET" and headers.get("sec-fetch-dest") == "document"
-        is_foreign = site not in ("same-origin", "none") and not is_link
+        is_cross_site = fetch_site not in ("same-origin", "none") and not is_link
     else:
         origin = headers.get("origin")
-        is_foreign = origin is not None and origin.partition("://")[2] != headers.get("host")
-    if is_foreign:
+        is_cross_site = origin is not None and origin.partition("://")[2] != headers.get("host")
+    if is_cross_site:
         raise Problem(403, "a page of another site sent this request; only programs may do that")

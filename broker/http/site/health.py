@@ -1,4 +1,9 @@
-"""Collects the facts for the console's verdict, as tools/local/health.py does for the doctor."""
+"""Collects the `ClusterFacts` from which the web console diagnoses the cluster's health.
+
+tools/local/health.py collects the same kind of facts for `ottla doctor`. Here they come from this
+broker's metadata and from a `Snapshot` of *pulses*: each broker's report of its counters, disks and
+problems. A broker is *silent* if it is unfenced but did not send its pulse.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +29,10 @@ from ottla.tools.local.doctor import AddressFacts, BrokerPlace, ClusterFacts
 from storage.process.slicing import paced
 
 _FILTERABLE_KIND_PREFIXES: Final = ("archive_", "mirror_", "restore_")
-"""The kinds of problems from whose text `VisibleTopics.text` can remove every hidden topic name."""
+"""The kinds of problems from whose text `VisibleTopics.text` can remove every hidden topic name.
+
+A user who may not see every topic gets only the kind of any other problem, without its text.
+"""
 
 
 def broker_rows(
@@ -45,6 +53,7 @@ def broker_rows(
 
 
 def count_replicas(rows: Mapping[int, BrokerRow], partitions: Iterable[PartitionState]) -> None:
+    """Add each partition to its brokers' counts of replicas, leaders and lagging replicas."""
     for partition in paced(partitions):
         lagging = lagging_replicas(partition)
         for row in filter(None, map(rows.get, partition.replicas)):
@@ -65,18 +74,20 @@ def metadata_facts(
     """Return what the broker `node_id` knows about the brokers and about `topics`."""
     partitions, targets, unclean, eligible = [], {}, {}, {}
     for topic in topics:
-        minimum = state.min_insync_replicas(topic.name)
+        min_insync_replicas = state.min_insync_replicas(topic.name)
         if state.unclean_election_allowed(topic.name):
             unclean[topic.name] = {UNCLEAN: "true"}
         for partition in paced(topic.partitions):
-            where = (
+            partition_fields = (
                 topic.name,
                 partition.index,
                 partition.leader_id,
                 partition.replicas,
                 partition.isr,
             )
-            partitions.append(PartitionState(*where, minimum, partition.adding_replicas))
+            partitions.append(
+                PartitionState(*partition_fields, min_insync_replicas, partition.adding_replicas)
+            )
             if partition.leader_id is None:
                 eligible[topic.name, partition.index] = frozenset(
                     (*partition.elr, *partition.last_known_elr)
@@ -86,13 +97,13 @@ def metadata_facts(
     members = {i: row for i, row in rows.items() if row.state != "fenced"}
     settings = {broker_id: {DRAINED.name: "true"} for broker_id in drained_brokers(state)}
     settings.setdefault(node_id, {})[AUTO_JOIN] = str(auto_join).lower()
-    silence = f"broker {node_id} gets no response from it"
+    no_response_reason = f"broker {node_id} gets no response from it"
     return ClusterFacts(
         addresses=[
             AddressFacts(
                 row.address,
                 broker_id,
-                silence if row.state == "silent" else None,
+                no_response_reason if row.state == "silent" else None,
                 brokers_seen=frozenset(members),
                 controller_id=controller_id,
             )
@@ -117,7 +128,7 @@ def with_reports(
     facts: ClusterFacts, snapshot: Snapshot, *, visible: VisibleTopics | None
 ) -> ClusterFacts:
     """Add what the nodes have reported. `visible` is None if the user may see every topic."""
-    unseen, silent_voters, voters = [*facts.unseen], [], {}
+    unchecked_parts, silent_voters, voters = [*facts.unseen], [], {}
     reports = {
         broker_id: pulse.problems if pulse.HasField("problems") else None
         for broker_id, pulse in snapshot.pulses.items()
@@ -136,15 +147,17 @@ def with_reports(
             if is_voter_absent(voter.silent_ms if voter.HasField("silent_ms") else None)
         ]
     elif any(address.controller_id is not None for address in facts.addresses):
-        unseen.append(UncheckedPart("the controllers", Reason.NO_RESPONSE))
+        unchecked_parts.append(UncheckedPart("the controllers", Reason.NO_RESPONSE))
     problems: list[ReportedProblem] = []
     for node_id, report in sorted(reports.items()):
         if report is None:
-            unseen.append(UncheckedPart(f"the problems of node {node_id}", Reason.OLD_VERSION))
+            unchecked_parts.append(
+                UncheckedPart(f"the problems of node {node_id}", Reason.OLD_VERSION)
+            )
         else:
             problems += _visible_problems(f"node {node_id}", report, visible)
     return replace(
-        facts, problems=problems, voters=voters, silent_voters=silent_voters, unseen=unseen
+        facts, problems=problems, voters=voters, silent_voters=silent_voters, unseen=unchecked_parts
     )
 
 

@@ -1,6 +1,9 @@
 """Collects the data for the console's plots.
 
 The data come from *pulses*: each broker's report of its traffic counters, group lags and disks.
+
+One poll of all brokers gives a `Snapshot`, and two consecutive snapshots give a `Sample`, which is
+one point of the plots. `Work` runs a long computation with pauses for the event loop.
 """
 
 from __future__ import annotations
@@ -29,7 +32,7 @@ PERIOD_SECONDS: Final = 2.0
 HISTORY_SECONDS: Final = 300.0
 IDLE_TIMEOUT_SECONDS: Final = 60.0
 FIRST_WAIT_SECONDS: Final = 0.6
-"""How long a page waits for the first pulses. Without them it shows the rest."""
+"""How long a page waits for the first pulses. After that, it is rendered without their data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +66,10 @@ class History:
         self.samples: deque[Sample] = deque(maxlen=int(HISTORY_SECONDS / PERIOD_SECONDS))
 
     async def latest(self) -> Snapshot | None:
+        """Return the latest snapshot, or None if there is none yet.
+
+        Starts the polling if needed.
+        """
         self._last_request_seconds = time.monotonic()
         self._is_requested.set()
         if self._latest is None:
@@ -77,7 +84,7 @@ class History:
             while time.monotonic() - self._last_request_seconds < IDLE_TIMEOUT_SECONDS:
                 try:
                     await self._take_snapshot()
-                except Exception:  # the console must not end the broker
+                except Exception:  # a failure here must not stop the broker
                     logger.exception("the console cannot collect the pulses of the brokers")
                 await asyncio.sleep(PERIOD_SECONDS if self.samples else PERIOD_SECONDS / 4)
             self._is_requested.clear()
@@ -123,7 +130,8 @@ def _build_snapshot(
     incomplete = set()
     for pulse in pulses.values():
         for entry in paced(pulse.lags):
-            # The partitions of a share group have several coordinators.
+            # The partitions of a share group have several coordinators, so the lags that different
+            # brokers report are summed.
             topics = lags.setdefault(entry.group_id, {})
             topics[entry.topic] = topics.get(entry.topic, 0) + entry.lag
             if entry.unknown_partitions or pulse.has_more_lags:

@@ -1,7 +1,7 @@
-"""The console and the HTTP API, as the HTTP server sees them.
+"""A placeholder that loads the *site* (console, HTTP API and schema registry) on first use.
 
-The first request loads the rest of this package. A broker that gets no web request needs neither
-the time nor the memory for it.
+The HTTP server passes the site's requests to `LazySite`. The first request imports the rest of this
+package. A broker that gets no such request saves the time and the memory for it.
 """
 
 from __future__ import annotations
@@ -74,18 +74,19 @@ class LazySite:
         )
 
     async def run(self) -> None:
-        """Load the site when it is wanted, and do its background work until cancelled."""
+        """Load the site at its first request, and do its background work until cancelled."""
         await self._is_requested.wait()
         try:
             self._site = await compute_in_thread(self._load)
-        except Exception as error:  # the broker serves on
+        except Exception as error:  # the broker keeps running without the site
             logger.exception("the console and the HTTP API cannot be loaded; restart the node")
             if isinstance(error, FilesReplaced):
                 self._failure = 503, str(error)
             return
         finally:
             self._is_loaded.set()
-        # Saves a pause of about 25 ms in each full collection. To measure: time gc.collect().
+        # Exclude the loaded modules from garbage collection. That shortens each full collection by
+        # about 25 ms, which can be measured by timing gc.collect().
         gc.freeze()
         await self._site.run()
 

@@ -1,4 +1,12 @@
-"""Authentication of HTTP requests."""
+"""Authenticates the users of the console and the HTTP API, as a Kafka listener would.
+
+A user presents a password, a token, a client certificate, or a login at an OpenID provider. A
+successful check returns a `Proof`, which contains the verified principal and its groups, and this
+module turns the proof into a `Login`.
+
+A *cut-off* is an administrator's revocation of a user's access. It also ends the logins and tokens
+that the user obtained earlier. `Problem` is the exception for an HTTP error response.
+"""
 
 from __future__ import annotations
 
@@ -72,7 +80,7 @@ class Login:
 class Authenticator:
     """Authenticates requests in the same ways as the chosen client listener.
 
-    Methods raise Problem 401, or 503 if the broker cannot check at present.
+    Methods raise Problem 401, or 503 if the broker cannot check the credentials at present.
     """
 
     def __init__(self, gateway: Gateway, listener: Listener) -> None:
@@ -107,8 +115,8 @@ class Authenticator:
     def by_certificate(self, tls: ssl.SSLObject | None, host: str) -> Login | None:
         """Return the login that the client's certificate proves.
 
-        Returns None if there is no certificate, or on a SASL listener, where a certificate names no
-        user.
+        Returns None if there is no certificate, or on a SASL listener, where certificates do not
+        identify users.
         """
         if tls is None or self._listener.sasl is not None:
             return None
@@ -147,9 +155,13 @@ class Authenticator:
         return not self._metadata.state.admits(login.principal, login.cut_off_timestamp_ms + 1)
 
     async def by_header(self, authorization: str, host: str) -> Login:
-        """Check the value of an Authorization header. Equal requests share one check."""
-        # The key includes the address. Otherwise a correct guess from elsewhere would hit the cache
-        # and skip its delay.
+        """Authenticate a request by its Authorization header.
+
+        Requests with the same header and client address share one check, whose result is cached.
+        """
+        # The cache key includes the client's address. Otherwise an attacker who guesses a password
+        # correctly would hit the real user's cache entry, and so avoid the delay that slows
+        # guessing.
         key = hmac.digest(self._secret, f"{host} {authorization}".encode(), "sha256")
         now_ms = self._clock.now_ms()
         until_ms, check = self._checks.get(key, (0, None))
@@ -171,7 +183,7 @@ class Authenticator:
             raise self.refusal()
         digest = self._credential_digest(
             user
-        )  # first, since the password may change during the check
+        )  # read before the check, since the password may change during it
         exchange = PlainExchange(self._credentials, self._derivations, host)
         step = exchange.step(f"\0{user}\0{password}".encode(errors="replace"))
         return self._create_login(await self._authenticate(step, "PLAIN", host, user), digest)
@@ -232,7 +244,9 @@ class Authenticator:
     def _check_admitted(self, proof: Proof) -> None:
         """Raise AuthenticationFailed if the user is cut off, or its token is older than a cut-off.
 
-        No await may come between this check and the login, or a cut-off could miss both.
+        The caller must create the `Login` without an await after this check. A cut-off that arrived
+        in between would be too late for this check, and the login would record it as an earlier
+        one.
         """
         state, issued_ms = self._metadata.state, proof.issued_timestamp_ms
         if not state.admits(proof.principal):

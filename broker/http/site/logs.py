@@ -1,4 +1,4 @@
-"""Offsets and sizes of logs, from the reports of all brokers."""
+"""Collects the offsets and sizes of partition logs from all brokers, for the console and API."""
 
 from __future__ import annotations
 
@@ -37,6 +37,12 @@ async def query_all_brokers(
 async def collect_log_facts(
     gateway: Gateway, ranges: Mapping[str, tuple[int, int]], *, details: bool, with_sizes: bool
 ) -> LogFacts:
+    """Query all brokers, and merge their reports.
+
+    `ranges` maps each topic to (first partition index, index after the last). With `details`, the
+    result has values for single partitions besides the sums by topic. Sizes in bytes are included
+    only `with_sizes`.
+    """
     request = LogsRequest()
     for name, (first, end) in paced(ranges.items()):
         request.topics.append(TopicRange(topic=name, first=first, end=end))

@@ -1,6 +1,7 @@
 """Builds the schema registry's responses to look-ups. This module does no I/O.
 
-The node serves simple look-ups itself, as a fast path. The web process serves all others.
+The node serves simple look-ups itself, as a fast path. All other requests go to the *web process*,
+the child process that runs the full registry (broker/web/registry).
 """
 
 from __future__ import annotations
@@ -25,7 +26,10 @@ _GET_SCHEMA_PATH: Final = re.compile(
 )
 _POST_SCHEMA_PATH: Final = re.compile(r"/subjects/(?P<subject>[^/]+)(?P<registers>/versions)?")
 _DEFAULT_OPTIONS_QUERY: Final = re.compile(rb"(?>(?:\w+=[fF]alse|subject=[\w.-]*)(?:&|\Z))*")
-"""Matches the queries that serializers send. A subject without a context changes no response."""
+"""Matches the query strings that serializers send and that do not affect the response.
+
+These are options set to false, and a `subject` parameter without a schema context.
+"""
 encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 PermissionCheck = Callable[[Operation, str], bool]
@@ -38,7 +42,11 @@ def media_type(accept: str) -> str:
 
 
 def response_fields(version: Version, *, by_id: bool = False) -> dict[str, Any]:
-    """Return a version's fields for a response. With `by_id`, only those that its id determines."""
+    """Return the JSON fields of a schema version for a response.
+
+    With `by_id`, the subject, version number and deletion flag are left out, because several
+    subjects can share one schema id.
+    """
     content = version.content
     version_fields = {
         "subject": version.subject,
@@ -90,7 +98,7 @@ def simple_lookup_response(
     found = next((candidate for candidate in versions if may(operation, candidate.subject)), None)
     if found is None or len(found.content.text) > FAST_PATH_CHARACTERS_MAX:
         return None
-    if found.content.metadata or found.content.rule_set:  # their size is not known
+    if found.content.metadata or found.content.rule_set:  # they might be too large for this path
         return None
     return encode(response_fields(found, by_id=by_id)).encode()
 

@@ -2,9 +2,13 @@
 
     frame = length (4 bytes, big-endian) + MessagePack of (request id, call id, message)
 
+The *web process* is the node's child process that serves the console, the HTTP API and the schema
+registry. It asks the node for all data through *calls*, the subclasses of `Call`.
+
 The node sends `Settings` once, and then a `Request` for each HTTP request. The web process makes
 calls for that request, and the node sends a `Reply` to each. The last call is a `Respond`. A call
-names no user: the node knows the user of each request, and applies that user's rights.
+contains no user name. The node has authenticated the request, and applies the rights (ACLs) of that
+request's user to each call.
 """
 
 from __future__ import annotations
@@ -24,7 +28,7 @@ THIS_BROKER_ADDRESS: Final = "this-broker.invalid:1"
 BODY_BYTES_MAX: Final = 2 * 1024 * 1024
 LENGTH_BYTES: Final = 4
 SIGN_ON_CALLBACK_PATH: Final = "/login/callback"
-"""The page of the console that an OpenID provider knows as its redirect URI."""
+"""The console path that is registered at an OpenID provider as the redirect URI."""
 
 
 def encode_frame(request_id: int, call_id: int, message: Struct) -> bytearray:
@@ -51,13 +55,14 @@ class Settings(Struct, tag=True):
     base_path: str = ""
     has_sign_on: bool = False
     readers_bytes_max: int = 1 << 40
-    """The memory for all requests that read records."""
+    """The limit on the memory of all requests that read records, together."""
 
 
 class Request(Struct, tag=True):
-    """An HTTP request. `path` is not decoded, because the name of a group may contain a slash.
+    """An HTTP request that the node has checked and passes to the web process.
 
-    It lacks the base path.
+    `path` lacks the base path (`http.base.path`). It is still percent-encoded, because the name of
+    a group may contain a slash.
     """
 
     method: str
@@ -72,10 +77,10 @@ class Request(Struct, tag=True):
     """The user, or None if the user has to log in. The node then serves only login calls."""
     has_session: bool
     form_token: str
-    """The token that this user's forms must carry. A page of another site cannot read it."""
+    """The CSRF token that this user's forms must carry. A page of another site cannot read it."""
     timestamp_ms: int
     metadata_offset: int
-    """The offset of the metadata. Topics and rights stay the same until it changes."""
+    """The node's offset in the metadata log. Topics and rights stay the same until it changes."""
     groups: frozenset[str] = frozenset()
     """The groups that the user's token names."""
     has_all_rights: bool = False
@@ -85,7 +90,7 @@ class Request(Struct, tag=True):
 
 
 class Failure(Struct):
-    """The arguments of a `Problem`."""
+    """A failed call, as the arguments of the `Problem` exception that the web process raises."""
 
     status: int
     detail: str
@@ -146,10 +151,12 @@ class BrokerRow(Struct):
     address: str
     rack: str | None
     state: str
-    """The broker's state: up, silent, stopping or fenced."""
+    """The broker's state: up, silent (unfenced but not responding), stopping or fenced."""
     leads: int = 0
+    """The number of partitions that the broker leads."""
     replicas: int = 0
     behind: int = 0
+    """The number of the broker's replicas that are not in sync."""
 
 
 class Disk(Struct):
@@ -199,8 +206,8 @@ class SchemaRecords(Struct):
     log_id: bytes
     """The id of the log, or empty if there is no topic.
 
-    If it differs from the caller's id, the records begin at the start of the log, and the caller
-    has to discard its state.
+    If it differs from the `log_id` in the call, the records begin at the start of the log, and the
+    caller has to discard its state.
     """
     records: list[tuple[int, bytes | None, bytes | None]]
     """The records, each as (offset, key, value)."""
@@ -214,13 +221,17 @@ class SchemaRecords(Struct):
 
 
 class Call(Struct, Generic[T], tag=True):
+    """A call from the web process to the node. `returns` is the type of its result."""
+
     returns: ClassVar[Any] = None
 
 
 class Respond(Call[None]):
-    """A part of the response. Only a part that `has_more` gets a reply, when it is sent.
+    """A part of the response. If `has_more` is set, the node replies once it has sent the part to
+    the client. The last part gets no reply.
 
-    The status 0 breaks the connection, so that half a response does not look complete.
+    A status of 0 makes the node abort the client's connection, so that half a response does not
+    look complete.
     """
 
     status: int
@@ -230,7 +241,7 @@ class Respond(Call[None]):
 
 
 class Forward(Call[bytearray]):
-    """A Kafka request to the broker that advertises `address`. Frames lack their length."""
+    """A Kafka request to the broker that advertises `address`. Frames have no length prefix."""
 
     returns = bytearray
     address: str
@@ -256,7 +267,10 @@ class BeginSignOn(Call[str]):
 
 
 class FinishSignOn(Call[str]):
-    """Begins a session from the provider's response in the query. Returns the unchecked target."""
+    """Begins a session from the OpenID provider's response, which is in the request's query.
+
+    Returns the `target` of `BeginSignOn`, the page to open next. The node has not validated it.
+    """
 
     returns = str
 
@@ -279,7 +293,7 @@ class CheckRights(Call[list[bool]], tag="May"):
 
 
 class RequireRight(Call[None], tag="Require"):
-    """Fails with 403 unless the user has the right. The audit log gets the refusal."""
+    """Fails with 403 unless the user has the right. A refusal is written to the audit log."""
 
     operation: Operation
     resource: ResourceType
@@ -323,8 +337,9 @@ class ReadAuditFile(Call[bytes]):
 class ReadSchemas(Call[SchemaRecords]):
     """Returns the records of the schemas topic from `offset` on.
 
-    Without `has_more`, they include every acknowledged write. They belong to all subjects, so the
-    web process shows a user only what `CheckRights` allows.
+    If the result's `has_more` is false, the records include every acknowledged write. They are not
+    filtered by the user's rights, so the web process must show a user only what `CheckRights`
+    allows.
     """
 
     returns = SchemaRecords
@@ -335,8 +350,9 @@ class ReadSchemas(Call[SchemaRecords]):
 class AppendSchemas(Call[SchemaRecords]):
     """Append (key, value) pairs if the log still ends at `offset`, and then do a `ReadSchemas`.
 
-    Without `is_appended`, the caller replays the result and decides again. Failures: 403 without
-    the right, 409 while another registry writes the topic, 413, and 503 if the outcome is unknown.
+    If the result's `is_appended` is false, another write came first. The caller then applies the
+    returned records to its state, and computes its write again. Failures: 403 without the right,
+    409 while another registry writes the topic, 413, and 503 if the outcome is unknown.
     """
 
     returns = SchemaRecords

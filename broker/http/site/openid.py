@@ -1,8 +1,8 @@
 """The console as a client of an OpenID provider: the code flow with PKCE.
 
-Sources: OpenID Connect Core 1.0 (3.1) and Discovery 1.0, RFC 7636, RFC 9207. Authlib makes the
+Sources: OpenID Connect Core 1.0 (3.1) and Discovery 1.0, RFC 7636, RFC 9207. Authlib builds the
 requests and checks the claims, and joserfc checks the signature. This module sends the requests,
-because their size and time need limits. Methods that reach the provider block.
+because their size and time need limits. Methods that contact the provider do blocking I/O.
 
 The provider's configuration and keys are read for each login. Logins are rare, and a new key or
 endpoint then works at once.
@@ -97,10 +97,10 @@ class Provider:
         )
 
     def prove(self, attempt: LoginAttempt, response: Mapping[str, str]) -> Proof:
-        """Redeem the code in `response`, and return the proof of the user's identity.
+        """Redeem the code in `response`, and return the user's verified principal and groups.
 
         `response` is the query with which the browser has returned. The caller has checked its
-        state.
+        OAuth `state` parameter.
         """
         if "code" not in response:
             raise _login_error(f"the provider reports {_error_text(response)}")
@@ -123,7 +123,8 @@ class Provider:
             proof = proof_of(claims, self._principal_settings)
         except AuthenticationFailed as error:
             raise _login_error(error.cause) from None
-        # An ID token lasts for minutes and proves only this login, so its times do not count.
+        # An ID token expires within minutes and only proves this login. Its issue and expiry times
+        # are dropped, so that they do not limit the console session.
         return Proof(proof.principal, groups=proof.groups)
 
     def _fetch_configuration(self) -> dict[str, Any]:
@@ -237,7 +238,7 @@ class Provider:
             reason = error.reason if isinstance(error, urllib.error.URLError) else error
             hint = "; set http.oidc.ca.location" if "CERTIFICATE_VERIFY" in str(reason) else ""
             raise AuthenticationUnavailable(f"cannot read {url}: {reason}{hint}") from None
-        except (HTTPException, ValueError) as error:  # its text may contain a header
+        except (HTTPException, ValueError) as error:  # the error's text may reveal a header
             raise AuthenticationUnavailable(f"cannot read {url}: {type(error).__name__}") from None
         return _Response(response.status, response.headers.get_content_type(), bytes(body))
 
@@ -269,7 +270,10 @@ def _parse_json(url: str, response: _Response, *, may_refuse: bool = False) -> d
 
 
 class _PassThroughErrorProcessor(urllib.request.HTTPErrorProcessor):
-    """Returns errors as responses, and follows no redirect, which would pass the secret on."""
+    """Returns HTTP errors as responses instead of raising them, and follows no redirect.
+
+    A redirect could send the client secret to another server.
+    """
 
     def http_response(self, request: urllib.request.Request, response: Any) -> Any:
         return response

@@ -1,7 +1,7 @@
-"""Why a request failed, with its HTTP status (RFC 9457).
+"""`Problem`, the exception for a failed HTTP request, and the HTTP status of each Kafka error.
 
-400 means that a request contradicts the OpenAPI document, 422 that it is well formed and cannot be
-done.
+The name and the JSON body follow RFC 9457 (Problem Details). Status 400 means that a request
+violates the OpenAPI document. Status 422 means that it is well formed but cannot be carried out.
 """
 
 from __future__ import annotations
@@ -65,7 +65,10 @@ class Problem(OttlaError):
         self.headers |= headers or {}
 
     def page(self, console_path: str) -> bytes:
-        """Return the body of the response to a browser. It needs no web process."""
+        """Return an HTML error page for a browser.
+
+        It uses no template, so the node can send it even if its web process is not running.
+        """
         title, console = HTTPStatus(self.status).phrase, html.escape(console_path)
         return (
             '<!doctype html>\n<html lang="en">\n<meta charset="utf-8">\n'

@@ -1,4 +1,8 @@
-"""Runs the child process that serves the console and the HTTP API. It starts on demand."""
+"""Runs the child process that serves the console and the HTTP API. It starts on demand.
+
+The node passes each HTTP request to this *web process* over a socket pair. The process sends
+*calls* back to get data, and finally the response. messages.py defines these messages.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,8 @@ SILENT_SECONDS_MAX: Final = 15.0
 START_SECONDS_MAX: Final = 120.0
 """How long a new process may stay silent after a `Cancel`, until it has sent its first frame.
 
-With the shorter limit, every start on a busy machine would be cut short.
+On a busy machine, the start can take longer than `SILENT_SECONDS_MAX`. With that limit, the process
+would be killed each time before it is ready.
 """
 FRAMES_PER_TURN: Final = 8
 _START_CODE: Final = "from broker.web.main import main; main(sys.argv[1])"
@@ -40,8 +45,8 @@ _ALLOCATOR_ENVIRONMENT: Final = {
 """The settings of glibc's allocator for the web process.
 
 Without the thresholds, glibc returns the buffers of each fetch to the kernel. The page faults of
-the next fetch then take a third of a search's time. Each arena keeps that much freed memory, and by
-default the threads get eight arenas for each core.
+the next fetch then take a third of a search's time. The number of arenas is limited because each
+arena keeps freed memory up to the trim threshold, and the default is eight arenas for each core.
 """
 _DECODER: Final = msgspec.msgpack.Decoder(tuple[int, int, messages.WebMessage])
 
@@ -72,7 +77,10 @@ class WebProcess:
         serve: Callable[[Any], Awaitable[Reply]],
         respond: Callable[[Respond], Awaitable[None]],
     ) -> None:
-        """Pass a request on, and `serve` its calls until its response is complete.
+        """Send a request to the web process, and handle its calls until the response is complete.
+
+        `serve` computes the reply to a call, and `respond` sends a part of the response to the
+        client.
 
         Raises Problem 503 if the process ends first.
         """

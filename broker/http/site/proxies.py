@@ -1,9 +1,11 @@
-"""Who sent a request, and to which address, if a reverse proxy has passed it on. Pure.
+"""Finds the client's address and URL for an HTTP request that a reverse proxy has forwarded.
 
-Only a trusted proxy is believed. Each proxy appends the address of its peer to X-Forwarded-For, so
-the client is the last address that is no trusted proxy. The client may have written the rest.
+Forwarding headers are used only if they come from a proxy in `http.trusted.proxies`. Each proxy
+appends the address of its peer to X-Forwarded-For, so the client is the last address that is not a
+trusted proxy. Earlier entries are ignored, because the client may have forged them.
 
-`Forwarded` (RFC 7239) is ignored. Most proxies pass a client's value of it on unchanged.
+The `Forwarded` header (RFC 7239) is ignored, because most proxies pass on whatever the client has
+put into it. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ _AUTHORITY: Final = re.compile(r"(?:[\w.-]+|\[[0-9a-fA-F:.]+\])(?::\d{1,5})?", r
 
 @dataclass(frozen=True, slots=True)
 class Sender:
-    """A request as its client has sent it."""
+    """The client of a request, and the scheme and host that the client used."""
 
     address: str
     """The client's IP address."""
@@ -43,7 +45,7 @@ class Sender:
     authority: str
     """The host and the port in the client's URL."""
     is_forwarded: bool = False
-    """Whether a trusted proxy has reported any of this."""
+    """Whether the request came with the forwarding headers of a trusted proxy."""
 
     def origin(self) -> str:
         """Return the client's origin. Raises Problem 400 if the authority is not a host name."""
@@ -74,7 +76,10 @@ def sender_of(peer: str, scheme: str, headers: Headers, trusted: Sequence[Networ
 
 
 def proxy_fault(peer: str, headers: Headers, trusted: Sequence[Network], origin: str) -> str | None:
-    """Return why the `origin` that the broker has derived may not be the browser's, or None."""
+    """Return a proxy misconfiguration that could make `origin` wrong, or None if there is none.
+
+    `origin` is the scheme and host that the broker believes the browser has used.
+    """
     referer = headers.get("referer")
     if referer is not None and referer.startswith(origin + "/"):
         return None

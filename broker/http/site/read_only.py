@@ -1,4 +1,9 @@
-"""What `http.read.only` refuses. The node decides this, so that no page can forget it. Pure."""
+"""Determines which operations and Kafka requests the setting `http.read.only` rejects.
+
+The node applies these checks to every call of the console and the HTTP API, so that no single page
+can omit them. An *Ottla call* (`OttlaCallRequest`) is an administrative request that Kafka's
+protocol lacks. This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +42,7 @@ def is_change(operation: Operation, resource: ResourceType) -> bool:
 
 
 def is_read_only_request(frame: bytes) -> bool:
-    """Whether a Kafka request, without its length, leaves the cluster as it is."""
+    """Whether a Kafka request changes nothing in the cluster. `frame` has no length prefix."""
     key = int.from_bytes(frame[:2])
     version = int.from_bytes(frame[2:4])
     if key == ApiKey.OTTLA_CALL:

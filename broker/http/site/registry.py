@@ -1,4 +1,8 @@
-"""Relays the schema registry's requests, and serves simple and repeated ones in the node."""
+"""The node's entry point for requests to the schema registry.
+
+The registry runs in the node's child process, the *web process*. To save that round trip, the node
+responds itself to simple look-ups (look_ups.py) and to requests whose response it has cached.
+"""
 
 from __future__ import annotations
 
@@ -31,9 +35,10 @@ def asks_for_json(headers: Mapping[str, str]) -> bool:
 class RegistryRelay:
     """Relays the registry's requests to the web process, and caches the responses.
 
-    A response depends only on the request, its user, the schemas topic and the metadata. It is kept
-    until the topic or the metadata changes. A request that writes changes the topic, so its
-    response is never used again. Refusals are not kept, because the audit log needs each of them.
+    A response depends only on the request, its user, the schemas topic and the metadata. It is
+    cached until the topic or the metadata changes. A request that writes changes the topic, so its
+    response is never used again. Error responses are not cached, because every denied request must
+    reach the audit log.
     """
 
     def __init__(self, gateway: Gateway, process: WebProcess, listener_name: str) -> None:
@@ -50,15 +55,15 @@ class RegistryRelay:
         serve: Callable[[Any], Awaitable[Reply]],
         respond: Callable[[Respond], Awaitable[None]],
     ) -> None:
-        is_plain = look_ups.is_simple_lookup(request.method, request.path, request.query)
+        is_simple_lookup = look_ups.is_simple_lookup(request.method, request.path, request.query)
         body = self._server_info_response(request)
         if body is None:
             with contextlib.suppress(
                 *EXPECTED_ERRORS
-            ):  # the web process asks again and reports the cause
+            ):  # on a failure, the web process retries and reports the cause
                 async with asyncio.timeout(LOG_END_QUERY_SECONDS_MAX):
                     request.schemas_end = await self._gateway.schemas.end()
-                    body = await self._simple_lookup_response(request) if is_plain else None
+                    body = await self._simple_lookup_response(request) if is_simple_lookup else None
         accept = request.headers.get("accept", "")
         if body is not None:
             headers = {"content-type": look_ups.media_type(accept)}
@@ -123,6 +128,6 @@ class RegistryRelay:
 
         if follower.position != request.schemas_end:
             if request.method == "POST" and follower.position is not None and response() is None:
-                return None  # probably a new schema, for which a read would be in vain
+                return None  # probably a new schema, which catching up would not find
             await follower.catch_up()
         return response()

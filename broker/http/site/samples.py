@@ -1,4 +1,8 @@
-"""Computes the cluster's rates and latencies from two successive reports (pulses) per broker."""
+"""Computes the points of the console's plots: the cluster's rates, latencies and lag.
+
+A *pulse* is one broker's report of its cumulative traffic counters. A `Sample` is computed from the
+differences between two successive pulses of each broker.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +44,8 @@ def sample_between(
 ) -> Sample:
     """Return the sample for the time between two rounds of pulses.
 
-    A broker counts only if both of its pulses are from the same incarnation.
+    A broker whose `broker_epoch` changed between its two pulses is left out, because a restart
+    resets its counters.
     """
     pairs = [
         (earlier[broker_id], pulse)
@@ -49,7 +54,7 @@ def sample_between(
     ]
 
     def growth(name: str) -> int:
-        # A counter falls when a topic is deleted.
+        # A counter decreases when a topic is deleted. That must not give a negative rate.
         return sum(max(0, getattr(new, name) - getattr(old, name)) for old, new in pairs)
 
     buckets: Counter[int] = Counter()

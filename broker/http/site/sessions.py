@@ -1,13 +1,16 @@
-"""The sessions of the console, which every broker accepts.
+"""The login sessions of the web console, which brokers share so that each accepts them all.
 
-A cookie is a random number. What it stands for stays in the brokers' memory, so a user with
-hundreds of groups has a small cookie too, and there is no key to distribute or to steal.
+A session cookie is a random number. The user and groups that it stands for are kept in the brokers'
+memory. The cookie is therefore small even for a user with hundreds of groups, and there is no
+signing key to distribute or to steal.
 
-A broker sends each login and logout to all others. While a session is in use, the broker compares
-it with the others every RECHECK_MS, and "ended" always wins. This repairs a lost message, and
-brings the session to a broker that has restarted.
+A broker sends each login and logout to all other brokers. While a session is in use, the broker
+also compares it with their copies every RECHECK_MS. If any broker reports that the session has
+ended, it ends here too. The comparison repairs a lost message, and restores the session on a broker
+that has restarted.
 
-Every broker loads this module, so it imports nothing heavy.
+A *cut-off* is an administrator's revocation of a user's access, which ends the user's sessions.
+Every broker loads this module at startup, so it imports nothing heavy.
 """
 
 from __future__ import annotations
@@ -33,11 +36,11 @@ SESSIONS_PER_USER_MAX: Final = 20
 ENDED_SESSIONS_MAX: Final = 20_000
 RECHECK_MS: Final = 5_000
 SHARE_SECONDS_MAX: Final = 2.0
-"""How long a request waits for a broker that hangs and is not fenced yet."""
+"""How long a request waits for another broker, which may hang without being fenced yet."""
 
 
 class SessionTable:
-    """The sessions that one broker knows. Pure.
+    """One broker's copy of the sessions. This class does no I/O.
 
     If a limit is reached, the oldest session of the user with the most sessions ends.
     """
@@ -55,7 +58,11 @@ class SessionTable:
         return [*self._sessions.values()]
 
     def merge(self, update: ConsoleSession) -> ConsoleSession:
-        """Merge `update` into the table, and return what is then known about that session."""
+        """Merge `update` into the table, and return what is then known about that session.
+
+        An `update` with only an id is a query, and changes nothing. A session that has ended is not
+        added again.
+        """
         if update.has_ended:
             self._end(update.id)
         elif update.principal and update.id not in self._sessions and update.id not in self._ended:
@@ -71,7 +78,7 @@ class SessionTable:
         )
 
     def is_due(self, session_id: bytes, now_ms: int) -> bool:
-        """Whether the other brokers have to be asked before the session is used."""
+        """Whether the session must be compared with the other brokers before it is used."""
         checked_ms = self._checked_ms.get(session_id)
         is_recent = checked_ms is not None and now_ms - checked_ms < RECHECK_MS
         return not is_recent and session_id not in self._ended
@@ -92,9 +99,10 @@ class SessionTable:
 
 
 class Sessions:
-    """Synchronizes this broker's session table with the other brokers, from level 27 on.
+    """Synchronizes this broker's session table with the other brokers.
 
-    `Logins.resume` decides whether a session is still valid.
+    Sessions are shared only from `metadata.version` 27 on. `Authenticator.resume` checks whether a
+    session is still valid.
     """
 
     def __init__(self, gateway: Gateway) -> None:
@@ -105,7 +113,11 @@ class Sessions:
         self._services.cut_off_effects.end_sessions = self._on_cut_off
 
     def _on_cut_off(self) -> list[str]:
-        """Forget the sessions that a cut-off ends, so that the next cut-off does not count them."""
+        """End the sessions of users who are cut off, so that a later cut-off does not count them
+        again.
+
+        Returns the principal of each unexpired session that existed before this call.
+        """
         state, sessions = self._services.metadata.state, self.table.all()
         for session in sessions:
             if not state.admits(session.principal, session.cut_off_timestamp_ms + 1):
@@ -152,6 +164,8 @@ class Sessions:
 
 
 def _session_id_of(cookie: str) -> bytes:
-    """Return the hash of a cookie. Brokers keep and send only this, which cannot yield
-    the cookie."""
+    """Return the session id, which is the hash of the cookie.
+
+    Brokers store and exchange only this hash, from which the cookie cannot be recovered.
+    """
     return hashlib.sha256(cookie.encode(errors="replace")).digest()

@@ -1,7 +1,8 @@
-"""Single sign-on as the browser sees it: a redirect to the provider, and the return from there.
+"""Single sign-on for the console: the redirect to an OpenID provider, and the browser's return.
 
-No broker remembers an attempt. Each has a cookie of its own, named after its state, so that logins
-in several tabs do not disturb each other.
+Brokers store nothing about a login attempt. Its secret and its *target*, the page to open after the
+login, are kept in a cookie. Each attempt has its own cookie, named after its OAuth `state`, so that
+logins in several tabs do not disturb each other. openid.py talks to the provider.
 """
 
 from __future__ import annotations
@@ -48,7 +49,10 @@ class SignOn:
     async def prove(
         self, redirect_uri: str, query: Mapping[str, str], cookie: str, host: str
     ) -> Proof:
-        """Find the user who has returned from the provider with `query`."""
+        """Verify the provider's response `query`, and return the identity of the user.
+
+        `cookie` is the value that `begin` returned, and `host` is the client's address.
+        """
         attempt = LoginAttempt(redirect_uri, cookie.partition(":")[0])
         state = query.get("state", "")
         expected = attempt.value("state")
@@ -72,8 +76,9 @@ class SignOn:
         def release(done: asyncio.Future[T]) -> None:
             self._running -= Counter([host])
             if not done.cancelled():
-                done.exception()  # its request may have ended
+                done.exception()  # marks the error as retrieved, in case nobody awaits it
 
         future = asyncio.get_running_loop().run_in_executor(self._threads, work)
         future.add_done_callback(release)
-        return await asyncio.shield(future)  # the thread counts until it ends
+        # Even if the request is cancelled, the thread counts against the limit until it ends.
+        return await asyncio.shield(future)

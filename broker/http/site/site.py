@@ -1,4 +1,10 @@
-"""Checks a request for the console or the HTTP API, finds its user, and relays it."""
+"""The node's handler for requests to the *site*: the console, HTTP API and schema registry.
+
+For each request it checks the scheme, host and origin, authenticates the user, and receives the
+body. It then relays the request to the *web process*, a child process that builds the response.
+That process gets all its data through *calls* back to the node (messages.py), which are served with
+the user's rights. `Problem` is the exception for an HTTP error response.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +67,10 @@ _CREDENTIAL_HEADERS: Final = ("authorization", "cookie")
 
 
 class WebSite:
-    """An ASGI application. The constructor runs in a thread, and must not read the metadata."""
+    """The ASGI application of the site.
+
+    The constructor runs in a worker thread, so it must not read the cluster's metadata.
+    """
 
     def __init__(
         self,
@@ -88,7 +97,8 @@ class WebSite:
             )
         self._secret = secrets.token_hex()
         self.history = History(gateway)
-        # Browsers send a cookie to all ports of a host.
+        # Browsers send a cookie to all ports of a host. The cluster id in the name keeps the
+        # cookies of several clusters on one host apart.
         self.cookie_name = f"ottla-{settings.cluster_id[:8]}"
         self._body_budget = FairShareBudget(
             max(budget.bytes_for(BufferKind.HTTP_BODIES, ALL_BODIES_BYTES_MAX), BODY_BYTES_MAX)
@@ -150,16 +160,19 @@ class WebSite:
             await exchange.respond(Respond(problem.status, headers, body, False))
 
     def form_token(self, cookie: str, principal: str | None) -> str:
-        """Return the token that a form has to carry. A page of another site cannot read it.
+        """Return the CSRF token that a form has to carry. A page of another site cannot read it.
 
-        Every broker accepts the token of a session, and that of the login form.
+        A session's token derives from its cookie, and the login form's from the cluster id, so
+        every broker accepts both.
         """
         key = self.settings.cluster_id if principal is None else cookie or self._secret
         return hmac.digest(key.encode(), repr(principal).encode(), "sha256").hex()
 
     async def _require_current_metadata(self, exchange: _Exchange) -> None:
-        """Raise Problem 503 unless the metadata is current. A login also depends on
-        the metadata."""
+        """Raise Problem 503 unless this broker's metadata is known to be current.
+
+        This precedes authentication, because users and credentials are part of the metadata.
+        """
         if not await self.gateway.is_current(for_registry=exchange.is_registry):
             raise Problem(
                 503,
@@ -177,7 +190,9 @@ class WebSite:
         sender = exchange.sender = sender_of(direct.address, direct.scheme, headers, self.proxies)
         if sender.scheme != "https" and self.exposure.needs_tls:
             return self._https_redirect_url(request, exchange)
-        # A proxy may respond to any name, so its TLS does not replace this check without a login.
+        # With TLS to this broker, the browser has verified the host name, so the Host header needs
+        # no check. A proxy may accept any name, so its TLS replaces the check only if a login is
+        # required too.
         if direct.scheme != "https" and not (
             sender.scheme == "https" and self.exposure.needs_login
         ):
@@ -190,7 +205,7 @@ class WebSite:
     def _https_redirect_url(self, request: Request, exchange: _Exchange) -> str:
         """Return the https:// address to which a browser is redirected.
 
-        Raises Problem 403 for a program, and wherever a redirect could lead back to this request.
+        Raises Problem 403 for an API request, and whenever the redirect could cause a loop.
         """
         sender = exchange.sender
         if sender.is_forwarded:
@@ -254,9 +269,12 @@ class WebSite:
 
 
 def _is_unsafe_after_disconnect(call: object) -> bool:
-    """Whether the call could undo what a client did after it had left (SAFETY.md, rule 57).
+    """Whether a call must be rejected because the HTTP client has disconnected (SAFETY.md, rule
+    57).
 
-    The web process retries a change at other brokers. Producing undoes nothing, so it is allowed.
+    The web process retries a change at other brokers. A late retry could overwrite a newer change
+    that the client made after it gave up. Reads and produce requests overwrite nothing, so they are
+    allowed.
     """
     if not isinstance(call, messages.Forward) or read_only.is_read_only_request(call.frame):
         return False
@@ -293,12 +311,13 @@ class _Exchange:
     async def find_user(self) -> None:
         """Set `login` to the request's user.
 
-        Raises Problem 401 for a program without a login. A person gets a login form instead.
+        Raises Problem 401 for an API request without valid credentials. For a console request,
+        `login` stays None, and the web process shows the login form.
         """
         site, logins = self._site, self._site.logins
         if self.path == OPENAPI:
             return
-        if not self.sender.is_forwarded:  # the certificate of a proxy does not name its users
+        if not self.sender.is_forwarded:  # a proxy's certificate does not identify its users
             connection = self._request.scope["state"][CONNECTION]
             self.login = logins.by_certificate(connection.certificate(), self._host)
         if self.login is None and not site.exposure.needs_login:
@@ -318,9 +337,10 @@ class _Exchange:
             self.login = await logins.by_header(authorization, self._host)
 
     def message(self, body: bytes) -> messages.Request:
+        """Build the message that passes this request to the web process."""
         request = self._request
         principal = None if self.login is None else self.login.principal
-        headers = reversed(request.headers.items())  # the first of a name counts
+        headers = reversed(request.headers.items())  # of repeated headers, the first wins
         return messages.Request(
             method=request.method,
             path=self.path,
@@ -340,6 +360,7 @@ class _Exchange:
         )
 
     async def serve(self, call: Any) -> Reply:
+        """Execute one call of the web process, and return its result or failure."""
         result = failure = None
         try:
             closed = self._request.scope["state"][CONNECTION].closed
@@ -425,8 +446,11 @@ class _Exchange:
         return sign_on.target(cookie)
 
     def _sign_on(self) -> tuple[SignOn, str]:
-        """Return the `SignOn` and the redirect URI. The provider accepts only URIs that
-        it knows."""
+        """Return the `SignOn` and the redirect URI.
+
+        The URI is built from the request's host. That is safe, because the provider accepts only
+        URIs that are registered with it.
+        """
         if self._site.sign_on is None:
             raise Problem(404, "this broker has no single sign-on; set http.oidc.issuer")
         return (

@@ -1,7 +1,9 @@
-"""What one user may see of the cluster, and do to it.
+"""Serves the web process's calls with the rights (ACLs) of the user who sent the HTTP request.
 
-This is the only way from the web process to the cluster. Kafka requests pass the dispatcher, which
-checks them as it checks those of clients. Reports are filtered here, and nowhere else.
+The *web process* is the node's child process that renders the console and the HTTP API, and this
+module is its only way to the cluster. Kafka requests go through the broker's dispatcher, which
+authorizes them like those of any client. Reports, such as health and lags, are filtered by the
+user's rights here and nowhere else.
 """
 
 from __future__ import annotations
@@ -40,7 +42,10 @@ AUDIT_TAIL_BYTES: Final = 512 * 1024
 
 
 class UserView:
-    """Serves the calls of one request. The metadata may change at every pause."""
+    """Serves the calls of one HTTP request.
+
+    Long loops yield to the event loop through `paced`, and the metadata may change each time.
+    """
 
     def __init__(
         self, gateway: Gateway, history: History, settings: NodeSettings, session: Session
@@ -75,7 +80,8 @@ class UserView:
         await for_each(
             actions, lambda action: self._require(action.operation, action.resource, action.name)
         )
-        # Unless the response says otherwise, the records may be in the log.
+        # The outcome for the audit log. If no response arrives, the records may or may not be in
+        # the schemas topic, which is recorded as a timeout.
         outcome: ErrorCode | None = ErrorCode.REQUEST_TIMED_OUT
         try:
             response = await self._gateway.schemas.append(call.log_id, call.offset, call.records)
@@ -129,7 +135,8 @@ class UserView:
                     super_principals = sorted(self._settings.access.super_principals())
                 return AccessRules(self._services.authorizer.allows_all, super_principals)
             case messages.ReadAuditFile():
-                # No Kafka API returns the file. This is the right of those who manage rights.
+                # No Kafka API returns this file, so Kafka defines no right for it. It requires the
+                # right that managing ACLs requires.
                 self._require(Operation.ALTER, ResourceType.CLUSTER)
                 path = self._settings.audit.file
                 return b"" if path is None else await asyncio.to_thread(_last_lines, path)

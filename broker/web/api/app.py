@@ -1,4 +1,8 @@
-"""Serves the HTTP API: routes and decodes a request, calls its handler, encodes the response."""
+"""Serves the HTTP API: routes and decodes a request, calls its handler, encodes the response.
+
+This code runs in the broker's web process, with one thread for each request. An `Exchange` is one
+request and its connection to the broker, and `Problem` is the exception for an HTTP error response.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +30,7 @@ READERS_MAX: Final = 128
 response from each broker.
 """
 READER_BYTES: Final = 4 * 1024 * 1024
+"""The memory that is budgeted for each request that reads records."""
 CLIENT_ID: Final = "ottla-http"
 OPERATIONS: Final = (
     *producing.OPERATIONS,
@@ -35,7 +40,10 @@ OPERATIONS: Final = (
     *groups.OPERATIONS,
 )
 JSON_OBJECTS_MAX: Final = 100_000
-"""The most JSON objects in a body. All objects are decoded before the length of a list is checked.
+"""The most JSON objects in a body, estimated by counting opening braces.
+
+msgspec decodes all objects of a list before it checks the list's length, so that check alone would
+not limit memory.
 """
 _BOM: Final = b"\xef\xbb\xbf"
 
@@ -46,8 +54,8 @@ class Api:
         self._writer = writer
         self._schemas = Schemas(settings.schemas_topic)
         self._users = UserRequestPool(CLIENT_ID)
-        fitting = settings.readers_bytes_max // READER_BYTES
-        self._readers = ConcurrencyLimit(min(READERS_MAX, fitting), "readers")
+        readers_that_fit = settings.readers_bytes_max // READER_BYTES
+        self._readers = ConcurrencyLimit(min(READERS_MAX, readers_that_fit), "readers")
         by_path: dict[str, dict[str, Operation]] = {}
         for operation in OPERATIONS:
             by_path.setdefault(operation.path, {})[operation.method] = operation
@@ -175,7 +183,8 @@ def _decode_body(kind: type, data: bytes) -> Any:
         except msgspec.ValidationError as error:
             if "got `float`" not in str(error):
                 raise
-            return msgspec.json.decode(data, type=kind, strict=False)  # in JSON, 2.0 is an integer
+            # JSON Schema treats 2.0 as an integer.
+            return msgspec.json.decode(data, type=kind, strict=False)
     except RecursionError:
         raise Problem(400, "the body is not valid: it is nested too deeply") from None
     except UnicodeDecodeError:

@@ -1,4 +1,8 @@
-"""Operations that read a topic without a group."""
+"""The HTTP API's operations that read or search a topic without a consumer group.
+
+The broker stores no position for such a reader. Each response contains a *cursor*, the next offset
+of each partition as in `0:17,1:4`, and the client sends it back to continue.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,10 @@ from ottla.tools.search import Decoder, Filter, Shown
 from ottla.tools.search.json_text import PARSED_BYTES_MAX, is_json
 
 PARTITIONS_MAX: Final = 256
-"""The most partitions that one request reads. Their cursor has to fit into a request's head."""
+"""The most partitions that one request reads.
+
+The cursor has an offset for each partition, and must fit into a request's URL or headers.
+"""
 KEEP_ALIVE_SECONDS: Final = 10.0
 _EVENTS_PER_WRITE_MAX: Final = 200
 
@@ -167,11 +174,14 @@ class _FilteredReader:
 
 
 def read(call: Call[ReadQuery, None]) -> Records:
-    session = _FilteredReader(call, call.query.start)
-    records = session.read_records(call.query.limit, call.query.wait)
-    remaining = session.reader.left if session.filter else UNSET
+    filtered_reader = _FilteredReader(call, call.query.start)
+    records = filtered_reader.read_records(call.query.limit, call.query.wait)
+    remaining = filtered_reader.reader.left if filtered_reader.filter else UNSET
     return Records(
-        records, cursor_text(session.reader.cursor()), remaining, session.notes() or UNSET
+        records,
+        cursor_text(filtered_reader.reader.cursor()),
+        remaining,
+        filtered_reader.notes() or UNSET,
     )
 
 
@@ -187,13 +197,14 @@ def _encode_events(records: list[Record], cursor: dict[int, int]) -> list[bytes]
 
 def follow(call: Call[FollowQuery, None]) -> Iterator[bytes]:
     query, user = call.query, call.user
-    session = _FilteredReader(call, call.headers.get("last-event-id") or query.start)
-    reader = session.reader
+    filtered_reader = _FilteredReader(call, call.headers.get("last-event-id") or query.start)
+    reader = filtered_reader.reader
 
     def stream() -> Iterator[bytes]:
         cursor = reader.cursor()
-        comments = "".join(f": {note}\n" for note in session.notes())
-        # An id without data is no event, but a client that reconnects continues from it.
+        comments = "".join(f": {note}\n" for note in filtered_reader.notes())
+        # A server-sent event with an id and no data is not delivered to the application. The client
+        # still stores the id, and continues from that cursor if it reconnects.
         yield f"{comments}retry: 1000\nid: {cursor_text(cursor)}\n\n".encode()
         count = 0
         last_activity = last_sent = time.monotonic()
@@ -208,7 +219,9 @@ def follow(call: Call[FollowQuery, None]) -> Iterator[bytes]:
                 added = parse_partitions("", reader.topic, partitions, PARTITIONS_MAX)
                 reader.assign(dict.fromkeys(added, 0) | reader.cursor())
             cursor = reader.cursor()
-            events = _encode_events(session.read_records(limit, min(query.idle or 1, 1)), cursor)
+            events = _encode_events(
+                filtered_reader.read_records(limit, min(query.idle or 1, 1)), cursor
+            )
             count += len(events)
             now = time.monotonic()
             if events or reader.left:
@@ -216,9 +229,9 @@ def follow(call: Call[FollowQuery, None]) -> Iterator[bytes]:
             elif query.idle and now - last_activity >= query.idle:
                 return
             if events or now - last_sent >= KEEP_ALIVE_SECONDS:
-                progress = f"id: {cursor_text(reader.cursor())}" if session.filter else ":"
+                progress = f"id: {cursor_text(reader.cursor())}" if filtered_reader.filter else ":"
                 yield b"".join(events) or f"{progress}\n\n".encode()
-                del events  # a waiting stream keeps no record
+                del events  # frees the records while the stream waits for more
                 last_sent = now
 
     return stream()

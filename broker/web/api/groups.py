@@ -1,4 +1,8 @@
-"""Operations that manage groups of any type."""
+"""The HTTP API's operations that list, describe, delete and reset groups.
+
+They work for classic, consumer, share and streams groups. The docstrings of the models appear in
+the OpenAPI document.
+"""
 
 from __future__ import annotations
 

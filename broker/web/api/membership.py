@@ -1,4 +1,8 @@
-"""Group membership for HTTP consumers."""
+"""Lets an HTTP client be a member of a consumer group, without a lasting connection.
+
+The poll, commit and leave operations (polling.py) use this module to send the group protocol's
+requests on the client's behalf.
+"""
 
 from __future__ import annotations
 
@@ -70,10 +74,12 @@ def refuse_share_group(user: UserRequest, group_id: str) -> None:
 class Membership:
     """A member of a consumer group (KIP-848) whose requests may reach any broker.
 
-    No broker keeps anything for it. Each request asks the coordinator for the member's epoch and
-    partitions. The member learns of a rebalance only when it polls, and a poll means that it has
-    finished with its earlier records. Its partitions therefore stay its own until it polls again,
-    or until its session expires.
+    The broker that serves an HTTP request keeps no state for the member. Each request asks the
+    group coordinator for the member's epoch and partitions.
+
+    Heartbeats are sent only when the member polls, and a poll means that the member has processed
+    its earlier records. A rebalance therefore cannot take its partitions until it polls again, or
+    until its session expires.
     """
 
     def __init__(self, user: UserRequest, group_id: str, member_id: str) -> None:

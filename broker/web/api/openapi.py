@@ -1,4 +1,4 @@
-"""The OpenAPI 3.1 document, made from the declarations of the operations. Pure."""
+"""Builds the HTTP API's OpenAPI 3.1 document from its `Operation` declarations, without I/O."""
 
 from __future__ import annotations
 

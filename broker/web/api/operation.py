@@ -22,6 +22,7 @@ class Call(Generic[Q, B]):
     """A checked request. `path` has the decoded parameters of the path."""
 
     user: UserRequest
+    """Kafka clients that act with the rights of the request's user."""
     writer: Writer
     schemas: Schemas
     path: Mapping[str, str]
@@ -58,4 +59,4 @@ class Operation:
     """Optional request headers, with their meaning."""
     body_bytes_max: int = 512 * 1024
     reads_records: bool = False
-    """Whether a request for this operation counts against READERS_MAX."""
+    """Whether requests count against `READERS_MAX` in app.py, the limit on concurrent readers."""

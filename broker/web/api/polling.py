@@ -1,5 +1,8 @@
-"""Operations that read a topic as a group. A poll begins at the committed offsets, so only a commit
-makes progress, and a script that fails receives its records again."""
+"""The HTTP API's operations that read a topic as a consumer group: poll, commit and leave.
+
+Every poll starts at the group's committed offsets, so only a commit makes progress. A client that
+fails before it commits receives the same records again.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,10 @@ from ottla.core.security.acls import ResourceType
 from ottla.core.text import positions
 
 _UNASSIGNED_WAIT_SECONDS: Final = 1.0
-"""The longest wait of a member without partitions, so that it soon asks again."""
+"""The longest wait in a poll of a member without partitions.
+
+It is short because the member receives newly assigned partitions only in its next poll.
+"""
 
 MemberName = Annotated[
     Name | None,
@@ -96,7 +102,8 @@ def poll(call: Call[None, Poll]) -> Polled:
     ranges = reader.ranges(indexes)
     ends = {index: offsets.stop for index, offsets in ranges.items()}
     if body.start == "latest":
-        # Otherwise the next poll would begin at a later end, and skip what is not committed.
+        # Commit the current end of each partition that has no offset yet. Otherwise the next poll
+        # would start at a later end, and skip the records that arrived in between.
         new = {index: end for index, end in ends.items() if index not in committed}
         _commit(user, group_id, body.member, {(body.topic, i): end for i, end in new.items()})
         committed |= new

@@ -1,4 +1,8 @@
-"""Operations that append records."""
+"""The HTTP API's operations that produce one record, or a batch of records, to a topic.
+
+Requests in the format of Confluent's REST Proxy are rejected with advice, because they would
+otherwise be stored with the wrong content.
+"""
 
 from __future__ import annotations
 
@@ -134,7 +138,7 @@ def produce_one(call: Call[ProduceQuery, bytes]) -> Place:
 
 
 def produce_many(call: Call[None, Batch]) -> Places:
-    if _has_rest_proxy_content_type(call):  # its binary format would be stored as base64
+    if _has_rest_proxy_content_type(call):  # its base64 values would be stored undecoded
         raise Problem(
             422, f"the content type is that of Confluent's REST Proxy; {_BATCH_USAGE_HINT}"
         )

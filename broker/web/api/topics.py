@@ -1,4 +1,7 @@
-"""Operations that manage topics."""
+"""The HTTP API's operations that list, create, describe, change and delete topics.
+
+The docstrings of the models appear in the OpenAPI document.
+"""
 
 from __future__ import annotations
 

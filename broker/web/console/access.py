@@ -1,4 +1,8 @@
-"""The console's pages for quotas, users and ACLs. They need the same rights as Kafka's APIs."""
+"""The console's pages for quotas, users and ACLs. They need the same rights as Kafka's APIs.
+
+The console calls ACLs *rights*. A *group* here is a group of users, not a consumer group. A user is
+*cut off* if an administrator has revoked the user's access.
+"""
 
 from __future__ import annotations
 
@@ -162,7 +166,7 @@ def show_rights(request: PageRequest) -> View:
 
 
 def add_rights(request: PageRequest) -> Redirect:
-    """Create the entries that the form describes. Its words mean the same as in `ottla acl`."""
+    """Create the ACLs that the form describes. Its fields mean the same as in `ottla acl`."""
     form = {name: text.strip() for name, text in request.form.items()}
     operations, host = form.get("operation", ""), form.get("host") or WILDCARD
     permission = {"allow": AclPermission.ALLOW, "deny": AclPermission.DENY}.get(

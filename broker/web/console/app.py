@@ -1,4 +1,8 @@
-"""Serves the pages of the console: login, the token of forms, rendering, and errors."""
+"""Routes the web console's requests, and handles login, CSRF tokens, rendering and errors.
+
+This code runs in the broker's web process. The node has already authenticated the request, and
+`exchange.call` asks the node for anything else, such as a new session.
+"""
 
 from __future__ import annotations
 
@@ -180,7 +184,7 @@ class Console:
         }
         shown: Problem | None = values["problem"]
         status = 200 if shown is None else shown.status
-        if status == 401:  # the browser would ask for a password in a dialog of its own
+        if status == 401:  # A 401 would make the browser open its own password dialog.
             status = 403
         return Response(self._renderer.render(view.template, values), "text/html", status)
 
@@ -226,7 +230,7 @@ def _redirect(url: str) -> Response:
 
 
 def _parse_form(exchange: Exchange, bytes_max: int = FORM_BYTES_MAX) -> Mapping[str, str]:
-    """Parse a form, and check its token."""
+    """Parse a form. Raises Problem 403 if its CSRF token is wrong."""
     form = _parse_urlencoded(exchange.body(bytes_max))
     if not hmac.compare_digest(
         form.get("token", "").encode(), exchange.request.form_token.encode()

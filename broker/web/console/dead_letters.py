@@ -1,4 +1,10 @@
-"""The console's pages that list dead letters and retry them, as `ottla dlt` does."""
+"""The console's pages that list dead letters and retry them, as `ottla dlt` does.
+
+A *dead letter*, or *letter*, is a copy of a record that a consumer could not process, stored in a
+dead letter topic with the error in its headers. A *retry* sends letters back to their source topic.
+The progress of retries is stored under a consumer group, and a letter is *waiting* until it has
+been retried.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +40,8 @@ def show_topics(request: PageRequest) -> View:
     rows = []
     for name in page.rows:
         listing = RecordListing(request, name)
-        # Letters are counted by reading, because transaction markers have offsets too.
+        # Subtracting offsets would give a wrong count, because transaction markers have offsets
+        # too. The letters are therefore read.
         waiting = _UnretriedLetters(request, listing)
         found = listing.search(waiting.ranges(), True, COUNTED_LETTERS_MAX + waiting.ahead)
         letters = [*filter(waiting.has, found.records)]
@@ -61,7 +68,7 @@ def show_letters(request: PageRequest) -> View:
         found, next_query = listing.page(waiting.ranges(), waiting.has)
     letters = []
     for record in found.records:
-        failure = read_failure(record.headers)  # the page shows it in place of its headers
+        failure = read_failure(record.headers)  # shown instead of the raw error headers
         row = listing.rows.row(replace(record, headers=failure.headers))
         texts = ((failure.exception or "").rpartition(".")[2], failure.message or "")
         error = [listing.rows.line_of(text) for text in texts]
@@ -112,7 +119,7 @@ def _retry(request: PageRequest, *, execute: bool) -> View:
     values |= {"places": places, "conditions": conditions}
     try:
         retry(THIS_BROKER_ADDRESS, request.user.options, selection, report, execute=execute)
-    except EXPECTED_ERRORS as error:  # the report has what was committed before
+    except EXPECTED_ERRORS as error:  # the report still lists the letters already retried
         values["problem"] = problem_of(error)
     return View("retry.html", {**values, "letters_max": LETTERS_PER_RETRY_MAX})
 
@@ -166,8 +173,9 @@ class _UnretriedLetters:
 
     @property
     def ahead(self) -> int:
-        """An upper bound on the retried letters within `ranges`, capped at
-        `LETTERS_PER_RETRY_MAX`.
+        """How many letters within `ranges` may have been retried already, out of order.
+
+        A search must read this many extra records. The result is at most `LETTERS_PER_RETRY_MAX`.
         """
         runs = (run for progress in self._progress.values() for run in progress.ahead)
         return min(sum(map(len, runs)), LETTERS_PER_RETRY_MAX)
@@ -180,6 +188,7 @@ class _UnretriedLetters:
         }
 
     def has(self, letter: ConsumerRecord) -> bool:
+        """Whether the letter still waits for a retry."""
         return not self._progress.get(letter.partition, Progress()).is_done(letter.offset)
 
 

@@ -6,8 +6,9 @@ from difflib import SequenceMatcher
 from typing import Final, Literal, NamedTuple
 
 COMPARED_LINES_MAX: Final = 3_000
-"""The most lines between the first and the last change that are compared. More lines count as
-replaced, because comparing takes quadratic time.
+"""The most lines between the first and the last change that are compared in detail.
+
+Comparing takes quadratic time, so a longer section is shown as wholly removed and added.
 """
 CONTEXT_LINES: Final = 8
 

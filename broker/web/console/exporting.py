@@ -1,4 +1,7 @@
-"""Streams all records that match a search, oldest first, as JSON Lines or CSV."""
+"""The console's export: it streams all records that match a search as JSON Lines or CSV.
+
+Records are written oldest first.
+"""
 
 from __future__ import annotations
 
@@ -23,15 +26,20 @@ CHUNK_BYTES: Final = 1024 * 1024
 COLUMNS: Final = ("time", "partition", "offset", "key", "value", "headers")
 
 _EXPORT_LIMIT: Final = ConcurrencyLimit(4, "exports")
-"""Limits concurrent exports, because a slow download counts against the limit on pages."""
+"""Limits concurrent exports.
+
+A download counts against the user's limit of concurrent pages while it lasts, so slow downloads
+could otherwise block the console.
+"""
 _CONTROL_CHARACTERS: Final = re.compile(
     "[\0-\b\v\f\x0e-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
 )
 _FORMULA_START: Final = re.compile(
     r"""(?:^|(?<=[;\t\r\n]))(?=[ "\xa0]{0,64}+[-+=@\uff0b\uff0d\uff1d\uff20]|[ "\xa0]{65})"""
 )
-"""Matches where a formula could begin. In many countries, spreadsheets also split cells at
-semicolons.
+"""Matches each place in a CSV cell at which a spreadsheet could see the start of a formula.
+
+That includes the place after a semicolon, where spreadsheets in many countries split cells.
 """
 _NEGATIVE_NUMBER: Final = re.compile(r"-[0-9]+(\.[0-9]+)?")
 

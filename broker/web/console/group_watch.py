@@ -1,4 +1,4 @@
-"""Remembers a group's progress between page views: the trend of its lag, and stuck offsets.
+"""Tracks a group's lag between views of its console page, to show a trend and stuck offsets.
 
 The samples come from the page's refreshes, so nothing is measured for a group that nobody views.
 """
@@ -40,7 +40,8 @@ class _LagHistory:
 class LagTracker:
     """Keeps the recent progress of groups. Any thread may use it.
 
-    Each user has separate watches, since the lag that a user sees depends on their rights.
+    The history is kept separately for each user, because the visible lag depends on the user's
+    rights.
     """
 
     def __init__(self) -> None:
@@ -50,13 +51,17 @@ class LagTracker:
     def observe(
         self, key: Hashable, rows: Sequence[Progress], now_seconds: float, *, is_streams: bool
     ) -> tuple[list[Progress], list[Sample]]:
-        """Return the rows with the stuck ones marked, and the recent totals."""
+        """Record a group's current progress. `key` identifies the user and the group.
+
+        Returns the rows, with the cause "stuck" where the offset has not moved for too long, and
+        the recent samples of the total lag.
+        """
         lag, is_partial = total_lag(rows)
         with self._lock:
-            watch = self._watches[key] = self._watches.pop(key, _LagHistory())
+            history = self._watches[key] = self._watches.pop(key, _LagHistory())
             if len(self._watches) > TRACKED_GROUPS_MAX:
                 del self._watches[next(iter(self._watches))]
-            samples, before, waiting = watch.samples, watch.waiting, {}
+            samples, previously_waiting, waiting = history.samples, history.waiting, {}
             while samples and now_seconds - samples[0].taken_seconds > HISTORY_SECONDS:
                 samples.popleft()
             is_due = not samples or now_seconds - samples[-1].taken_seconds >= 1
@@ -64,16 +69,18 @@ class LagTracker:
                 samples.append(Sample(now_seconds, 0, 0, 0, 0, None, None, lag))
             for row in rows:
                 if row.lag and row.cause is None:
-                    known = before.get(row.key)
+                    known = previously_waiting.get(row.key)
                     is_same = known is not None and known[0] == row.offset
                     waiting[row.key] = known if known and is_same else (row.offset, now_seconds)
-            watch.waiting, totals = waiting, [*samples]
-        since = now_seconds - (STREAMS_STUCK_SECONDS if is_streams else STUCK_SECONDS)
-        stuck = {key for key, (_, seconds) in waiting.items() if seconds <= since}
+            history.waiting, totals = waiting, [*samples]
+        stuck_before_seconds = now_seconds - (
+            STREAMS_STUCK_SECONDS if is_streams else STUCK_SECONDS
+        )
+        stuck = {key for key, (_, seconds) in waiting.items() if seconds <= stuck_before_seconds}
         return [replace(row, cause="stuck") if row.key in stuck else row for row in rows], totals
 
     def forget(self, key: Hashable) -> None:
-        """Forget a group's samples after a reset, which must not count as progress."""
+        """Forget the samples after an offset reset, which would otherwise look like progress."""
         with self._lock:
             self._watches.pop(key, None)
 

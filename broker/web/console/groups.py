@@ -1,6 +1,7 @@
 """The console's pages that list groups, show a group's lag, and reset its offsets.
 
-The id of a group is in the query, because it may be any text, such as "..".
+URLs carry the group id in the query and not in the path. An id can be any text, and a browser would
+resolve a path segment such as "..".
 """
 
 from __future__ import annotations
@@ -121,7 +122,7 @@ def show_reset(request: PageRequest) -> View:
 
 
 def reset(request: PageRequest) -> Redirect:
-    """Set the offsets that the plan has shown, also if the logs have grown since."""
+    """Set exactly the offsets that the preview showed, even if the logs have grown since."""
     try:
         plan_json = request.form.get("offsets", "")
         planned = msgspec.json.decode(plan_json, type=dict[str, list[tuple[int, int]]])

@@ -1,4 +1,8 @@
-"""Reads the records that a console URL selects, for topics, exports, dead letters and audits."""
+"""Reads the records that a console URL selects, for topics, exports, dead letters and audits.
+
+A search runs in time-limited *steps*, one for each page request. A *cursor* holds, for each
+partition, the offset at which the next step continues.
+"""
 
 from __future__ import annotations
 
@@ -95,7 +99,10 @@ class RecordListing:
         ranges: Mapping[int, range],
         keeps: Callable[[ConsumerRecord], bool] | None = None,
     ) -> tuple[SearchResult, dict[str, str | None]]:
-        """Return the records, and the changes of the query that lead to the next page."""
+        """Run one step of the search within `ranges`. `keeps` filters the records that it finds.
+
+        Returns the result, and the query parameters that lead to the next page.
+        """
         is_later = bool(self._query.get("after") or self._query.get("before"))
         rest = self._limit_ranges("after", "before", ranges)
         seconds = SEARCH_STEP_SECONDS if is_later else FIRST_SEARCH_STEP_SECONDS

@@ -1,4 +1,8 @@
-"""Cuts keys, values and headers to the size of a line, so that their matches stay visible. Pure."""
+"""Shortens a record's key, value or header to one line for the console, keeping matches visible.
+
+A *mark* is the range of characters that matches the user's search, and is highlighted. This module
+does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -20,15 +24,18 @@ _JSON_MEMBER: Final = re.compile(rf'(?:{_JSON_STRING}: )?({_JSON_STRING}|[^][{{}
 
 @dataclass(frozen=True, slots=True)
 class HighlightedText:
-    """A part of a key, value or header.
+    """An excerpt of a key, value or header, with its search matches.
 
-    It is split into pieces, because templates cut long texts.
+    The text is split at matches and into short pieces, because the renderer truncates any template
+    value that is longer than `CELL_CHARACTERS_MAX`.
     """
 
     shown: Shown
+    """The decoded key, value or header from which the excerpt comes."""
     pieces: list[tuple[str, bool]]
     """The pieces of the text, each with whether it matches the search."""
     is_cut: bool
+    """Whether the end of the text is left out."""
 
     @property
     def is_marked(self) -> bool:
@@ -51,7 +58,7 @@ def split_at_marks(text: str, marks: Sequence[range], kept: range) -> Iterator[t
 def excerpt(
     shown: Shown, text: str, marks: Sequence[range], visible: int = VISIBLE_CHARACTERS
 ) -> HighlightedText:
-    """Cut the text to one line.
+    """Shorten the text to one line.
 
     If a mark ends after the first `visible` characters, text before the marks is left out.
     """
@@ -64,13 +71,13 @@ def excerpt(
                 kept.append(span)
     kept[-1] = range(kept[-1].start, len(text))
     pieces: list[tuple[str, bool]] = []
-    left = LINE_CHARACTERS
+    characters_left = LINE_CHARACTERS
     for span in kept:
         pieces += [("…", False)] * (span.start > 0)
-        pieces += split_at_marks(text, marks, span[:left])
-        if (left := left - len(span)) < 0:
+        pieces += split_at_marks(text, marks, span[:characters_left])
+        if (characters_left := characters_left - len(span)) < 0:
             break
-    return HighlightedText(shown, pieces, left < 0)
+    return HighlightedText(shown, pieces, characters_left < 0)
 
 
 def _context_ranges(text: str, marks: Sequence[range], margin: int, is_json: bool) -> list[range]:

@@ -1,4 +1,8 @@
-"""The console's start page: health findings, dead letters, live plots and lagging groups."""
+"""The console's start page: health findings, dead letters, live plots and lagging groups.
+
+A *finding* is a fault with its remedy, as `ottla doctor` reports it. *Dead letters* are records
+that consumers could not process and that wait for a retry.
+"""
 
 from __future__ import annotations
 
@@ -95,7 +99,7 @@ def show(request: PageRequest) -> View:
             "live_brokers": sum(broker.state != "fenced" for broker in health.brokers),
             "topics": len(topics) - len(internal),
             "internal_topics": len(internal),
-            # The findings count internal partitions too.
+            # Internal partitions are included, to match the numbers in the health findings.
             "partitions": sum(topic.partitions for topic in topics),
             "internal_partitions": sum(topic.partitions for topic in internal),
             "groups": len(lags.by_group),

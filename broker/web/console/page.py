@@ -46,7 +46,7 @@ class TablePage(Generic[T]):
     sort_urls: Mapping[str, str]
     """The URL that sorts by each sortable column, by the column's heading."""
     sorted_by: Mapping[str, str]
-    """The heading of the sorted column, with "ascending" or "descending"."""
+    """The heading of the sorted column, mapped to "ascending" or "descending"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +58,7 @@ class PageRequest:
     url: str
     """The path of the page's URL, without the query."""
     path: Mapping[str, str]
+    """The decoded values of the `{name}` segments in the page's path."""
     query: Mapping[str, str]
     form: Mapping[str, str]
 
@@ -80,8 +81,10 @@ class PageRequest:
     ) -> TablePage[T]:
         """Return the page of `rows` that the query names, in the order that the query names.
 
-        `sortable` maps headings, as `parts.table` receives them, to their value in a row. The first
-        is the default order. Numbers ("#Lag") begin with the largest, and None always comes last.
+        `sortable` maps each column heading, as the template macro `parts.table` receives it, to a
+        function that returns a row's sort key. The first column is the default order. A heading
+        that begins with "#", such as "#Lag", is numeric and sorts descending at first. A key of
+        None always sorts last.
         """
         sort_urls, sorted_by = {}, {}
         if sortable:
@@ -154,6 +157,7 @@ class Page:
 
     path: str
     section: str
+    """The entry of the navigation menu that this page belongs to."""
     show: Callable[[PageRequest], Result]
     actions: Mapping[str, Callable[[PageRequest], Result]] = field(default_factory=dict)
     form_bytes_max: int = FORM_BYTES_MAX

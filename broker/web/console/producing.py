@@ -1,8 +1,11 @@
-"""The form that produces a record: a new one, or with `copy=PARTITION:OFFSET` an edited copy.
+"""The console's form that produces a record, either a new one or an edited copy.
 
-With `letter=TOPIC`, the original is the record in a letter of that dead letter topic.
-A form cannot carry every byte, and browsers change line breaks. So a key, a value or a header line
-that the user has not edited is sent with the bytes of the original.
+With `copy=PARTITION:OFFSET` in the query, the form starts from that record, the *original*. With
+`letter=TOPIC` as well, the original is read from that dead letter topic, which stores records that
+a consumer could not process.
+
+A form cannot carry every byte, and browsers change line breaks. A key, a value or a header line
+that the user has not edited is therefore sent with the bytes of the original.
 """
 
 from __future__ import annotations
@@ -62,7 +65,7 @@ def show_form(request: PageRequest) -> View:
         "original": original,
         "form": request.form
         or (original.form if original else _default_form_values(request, topic.name)),
-        # A form that is sent twice then appends one record.
+        # An idempotency key, so that a form that is submitted twice appends one record.
         "once": request.form.get("once") or secrets.token_urlsafe(),
     }
     return View("produce.html", values)
@@ -100,7 +103,8 @@ def produce(request: PageRequest) -> Redirect:
     def encoded(what: str, subject_field: str, version: int | None, header: str) -> bytes | None:
         subject = form.get(subject_field, "").strip() or f"{name}-{what}"
         encoder = encoder_for(request.user, request.shared.schemas, subject, version)
-        headers[:] = (pair for pair in headers if pair[0] != header)  # it would name another schema
+        # Drop the old schema id header.
+        headers[:] = (pair for pair in headers if pair[0] != header)
         return encode(encoder, form.get(what, "").encode(), f"the {what}")
 
     headers = [*_parse_headers(form.get("headers", ""), original)]
@@ -138,7 +142,8 @@ def produce(request: PageRequest) -> Redirect:
     )
     if not request.user.may(Operation.READ, ResourceType.TOPIC, name):
         return Redirect(request.link(done="produced"))
-    # An open transaction before the record would hide it from a reader of committed records.
+    # The link reads uncommitted records. Otherwise an earlier open transaction in the partition
+    # would hide the new record.
     record_path = f"/topics/{name}/records/{partition}/{offset}"
     return Redirect(link(record_path, uncommitted="on", done="produced"))
 

@@ -30,7 +30,10 @@ class QuorumRow:
 
     @property
     def state(self) -> str:
-        """Return "in sync", "behind" or "silent", by the limits of `ottla doctor` and of a stop."""
+        """Return "in sync", "behind" or "silent".
+
+        The thresholds are those that `ottla doctor` and the check before a node's stop use.
+        """
         if is_voter_absent(self.silent_ms):
             return "silent"
         lag = self.replica.lag
@@ -61,7 +64,8 @@ def describe_quorum(user: UserRequest) -> Quorum | None:
 def quorum_of(description: QuorumDescription) -> Quorum:
     """Build the rows of the quorum.
 
-    Times count from the latest response, so they do not depend on this machine's clock.
+    A node's silence is measured against the most recent response of any voter, so it does not
+    depend on this machine's clock.
     """
     now_ms = max(voter.last_fetch_timestamp_ms or 0 for voter in description.voters)
 

@@ -1,4 +1,7 @@
-"""The console's pages that search a topic's records, follow them live, and show one in full."""
+"""The console's pages that search a topic's records, follow them live, and show one in full.
+
+A *live* page uses a script to poll for new records.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The form that checks and registers a schema.
+"""The console's form that checks a schema's compatibility and registers the schema.
 
-It sends the registry the requests that a client would send, in the user's name. Rights, modes,
-compatibility and the audit log are therefore those of the registry.
+It sends the registry the requests that a client would send, in the user's name. The registry
+therefore applies its usual rights, modes and compatibility rules, and writes the audit log.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ def check(request: PageRequest) -> View:
     except Problem as problem:
         if problem.status != 404:
             raise
-    verdict = _post_to_registry(
+    compatibility_result = _post_to_registry(
         request, "/compatibility/subjects/{}/versions?verbose=true", subject, body
     )
     with request.shared.schemas.state() as state:
@@ -63,7 +63,7 @@ def check(request: PageRequest) -> View:
         old = readable(latest.content.kind, latest.content.text)
         new = readable(body["schemaType"], body["schema"])
         lines = diff_lines(old.split("\n"), new.split("\n"))[:LINES_MAX]
-    return _view(verdict=verdict, latest=latest, level=level, lines=lines)
+    return _view(verdict=compatibility_result, latest=latest, level=level, lines=lines)
 
 
 def register(request: PageRequest) -> View | Redirect:

@@ -1,4 +1,8 @@
-"""Turns templates into HTML. Every value is escaped, and users' text stays visible."""
+"""Renders the console's Jinja templates as HTML.
+
+Every value is escaped. Control characters in users' text are shown as escape sequences, so that
+they cannot hide or reorder other text.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Prepares a record for a template: its line with the chosen columns, its body, and the matches."""
+"""Prepares a record for the console's list of records.
+
+A record is shown as one *line* in a table, with a cell for each JSON path that the user has chosen
+as a column, and in a longer form with its key, value and headers. A *mark* is a range of characters
+that matches the user's search, and is highlighted.
+"""
 
 from __future__ import annotations
 
@@ -60,21 +65,26 @@ class RecordRowBuilder:
         forms = [self._text_with_matches(form) for form in _value_variants(value)]
         text, marks = next((form for form in forms if form[1]), forms[0])
         cells = [_column_values(value.shown, forms, steps) for steps in self._columns]
-        covered = sum(is_match for cell in cells for field in cell for _, is_match in field.pieces)
-        brief = HEADER_CHARACTERS if whole else LINE_CHARACTERS
+        matches_in_cells = sum(
+            is_match for cell in cells for field in cell for _, is_match in field.pieces
+        )
+        characters_max = HEADER_CHARACTERS if whole else LINE_CHARACTERS
         headers = islice(self._headers(record), FULL_VIEW_HEADERS if whole else PREVIEW_HEADERS)
         return RecordRow(
             record=record,
             key_line=self._line(key, _NARROW_COLUMN_CHARACTERS),
             value_line=excerpt(value.shown, text, marks),
             cells=cells,
-            has_other_match=covered < len(marks),
+            has_other_match=matches_in_cells < len(marks),
             matching_headers=self.matching_headers(record),
-            key=self._highlighted_prefix(key, brief),
+            key=self._highlighted_prefix(key, characters_max),
             value=self._highlighted_prefix(
                 value, FULL_VIEW_CHARACTERS if whole else PREVIEW_CHARACTERS
             ),
-            headers=[(header.name, self._highlighted_prefix(header, brief)) for header in headers],
+            headers=[
+                (header.name, self._highlighted_prefix(header, characters_max))
+                for header in headers
+            ],
         )
 
     def matching_headers(
@@ -109,9 +119,10 @@ class RecordRowBuilder:
 
 
 def _value_variants(value: Part) -> Iterator[Part]:
-    """Yield the value, and also its form without union branches if it has them.
+    """Yield the value, and for a value with Avro unions also its plain form.
 
-    A path may name the branch of a union, or leave it out.
+    Avro's JSON wraps a union's value in the name of its branch, as in `{"string": "x"}`. A user's
+    path may include that name or omit it, so both forms are tried.
     """
     yield value
     if isinstance(source := value.shown.source, WithBranches):

@@ -1,6 +1,7 @@
 """The console's pages that list the registry's subjects, and show or compare their versions.
 
-A subject is in the query, not in the path: that of a Protobuf import has slashes.
+URLs carry the subject in the query and not in the path, because the subject of a Protobuf import
+contains slashes.
 """
 
 from __future__ import annotations

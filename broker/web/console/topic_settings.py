@@ -75,7 +75,8 @@ def change(request: PageRequest) -> Redirect:
     )
     if value == "":
         raise Problem(422, "enter a value, or restore the default")
-    # The confirmation names the value, so that it does not count for another one.
+    # The confirmation contains the value that the user confirmed. If the user has edited the value
+    # since, the check runs again.
     if request.form.get("confirm") != ("restore" if value is None else request.form["value"]):
         _check_no_records_removed(request, name, value)
     topics.change_settings(request.user, request.path["topic"], {name: value})
@@ -83,7 +84,7 @@ def change(request: PageRequest) -> Redirect:
 
 
 def _check_no_records_removed(request: PageRequest, name: str, text: str | None) -> None:
-    """Raise status 409 if the change removes records that are kept now."""
+    """Raise Problem 409 if the change could delete records that the current setting keeps."""
     if name not in (*_RETENTION_EXAMPLES, "cleanup.policy"):
         return
     user, topic = request.user, request.path["topic"]

@@ -26,7 +26,8 @@ def show_topics(request: PageRequest) -> View:
         for topic in user.topics()
         if search_text in topic.name.lower() and (not topic.internal or "internal" in request.query)
     ]
-    # The logs of all topics are needed only to sort by them.
+    # Offsets and sizes are fetched for all topics only if the list is sorted by them. Otherwise the
+    # topics of the current page are enough.
     is_by_logs = request.query.get("sort") in ("offsets", "size")
     facts = _log_totals(user, matching) if is_by_logs else LogFacts()
     page = request.paginate(

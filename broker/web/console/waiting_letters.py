@@ -1,7 +1,11 @@
-"""Counts the dead letters that wait for a retry, for the overview.
+"""Counts the dead letters that wait for a retry, for the console's overview page.
 
-Letters are counted by reading, because transaction markers and aborted records have offsets too.
-The overview refreshes itself, so each request counts only for a short time, and the next continues.
+A *dead letter*, or *letter*, is a copy of a record that a consumer could not process, stored in a
+dead letter topic. Letters are counted by reading them, because transaction markers and aborted
+records have offsets too.
+
+The overview refreshes itself. Each request therefore counts only for a short time, and the next
+request continues with the topics whose counts are oldest.
 """
 
 from __future__ import annotations
@@ -62,7 +66,8 @@ class DeadLetterCounter:
         """Return the counts of the dead letter topics that the user may read and that are not
         empty.
 
-        Without `can_read`, earlier counts remain: a page must not wait for a silent broker.
+        If `can_read` is false, nothing is read and the earlier counts are returned. The caller uses
+        this so that the page does not wait for an unresponsive broker.
         """
         rows = {topic.name: topic for topic in topics if source_topic(topic.name)}
         if not rows:

@@ -1,4 +1,7 @@
-"""Reads and decodes records for a user, with limits on memory."""
+"""Reads, searches and decodes a topic's records for a user of the console or the HTTP API.
+
+Fetches, batches and results all have size limits, because many requests share one process.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ PARTITION_BYTES: Final = 64 * 1024
 BATCH_BYTES_MAX: Final = 16 * 1024 * 1024
 """The most bytes of one decompressed batch."""
 RESULT_BYTES: Final = 1024 * 1024
-"""A result ends with the record that brings it to this size."""
+"""The size limit of one result. The record that reaches the limit is still included."""
 HEADERS_MAX: Final = 5_000
 """The most headers of one record."""
 _WAIT_MS: Final = 200
@@ -81,7 +84,8 @@ class Reader(TopicLog):
         self._fetch_cluster.close()
         self._fetch_cluster.stale = True
         self._fetcher = self._new_fetcher()
-        # In a fixed order, the backlog of the first partitions would starve the others.
+        # The order is random. In a fixed order, a backlog in the first partitions would starve the
+        # others.
         indexes = random.sample([*positions], len(positions))
         self._fetcher.assign({(self.topic, index): positions[index] for index in indexes})
 
@@ -137,7 +141,7 @@ class Reader(TopicLog):
             if records or scan.left or wait_ms <= 0 or not self.read_records(1, {}, wait_ms):
                 return records
             self.assign(scan.cursor)
-            self._fetch_cluster.pause(_WAIT_MS // 2)  # a busy topic is searched in portions
+            self._fetch_cluster.pause(_WAIT_MS // 2)  # lets records accumulate for one search
 
     def _new_fetcher(self) -> Fetcher:
         return Fetcher(
@@ -154,5 +158,5 @@ class Reader(TopicLog):
         self, data: memoryview, at: int, header: BatchHeader, offset: int
     ) -> Iterator[ConsumerRecord]:
         batch = data[at : at + header.size]
-        # The fetcher adds the partition.
+        # The partition -1 is a placeholder, which the fetcher replaces.
         return self.records(-1, batch, self.unpack(batch), range(offset, header.next_offset))

@@ -1,4 +1,8 @@
-"""The registry's schemas for one user, who needs the right to read their subject."""
+"""Looks up registry schemas for a user of the console or the HTTP API, and encodes values.
+
+A user needs the right to read a schema's subject. `Schemas` is this process's copy of the registry,
+which `catch_up` updates from the node.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +60,10 @@ class UserSchemas(SchemaSource):
 
 
 def catch_up(user: UserRequest, schemas: Schemas) -> bool:
-    """Get the new records from the node. Return whether that was all of them."""
+    """Apply the schemas topic's new records to `schemas`.
+
+    Returns False if the copy is incomplete, because the time ran out or its size limit is reached.
+    """
     deadline = time.monotonic() + READ_SECONDS
     while True:
         position = schemas.place

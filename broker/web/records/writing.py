@@ -78,14 +78,15 @@ class _Batch:
 class Writer:
     """Appends records with acks=all, and retries without duplicates.
 
-    Every batch has a producer id, so the partition's leader recognises a batch that it has
-    (KIP-98). With an idempotency key, the id is a hash of the user, the key and the records. A
-    repeated request therefore makes the same batches on any broker, also after a failover, and gets
-    the offsets of the first request. Nothing but the log stores this. storage/producers/state.py
-    limits how many such ids a log keeps.
+    Every batch has a producer id, so the partition's leader recognises a duplicate (KIP-98). If the
+    request has an idempotency key, the id is a hash of the user, that key and the records. A
+    repeated request therefore builds the same batches on any broker, even after a failover, and
+    receives the offsets of the first request. Only the partition's log remembers these ids, and
+    storage/producers/state.py limits how many such ids a log keeps.
 
-    Without a key, a batch borrows one of this broker's random ids, which protects the writer's own
-    retries. One writer serves all users of a broker.
+    Without an idempotency key, a batch borrows a random producer id from a pool. That prevents
+    duplicates from the writer's own retries, but not from a repeated HTTP request. One writer
+    serves all users of a broker.
     """
 
     def __init__(self) -> None:
@@ -159,7 +160,9 @@ class Writer:
         if seed is None:
             batch.producer_id, batch.sequence = self._acquire_producer_id(key)
         else:
-            # The id names the batch's records: with more partitions, a repeat makes other batches.
+            # The id also depends on which records are in the batch. If partitions are added, a
+            # repeated request splits its records differently, and a batch with other records must
+            # not be dropped as a duplicate.
             digest = hashlib.sha256(seed + repr(batch.numbers).encode()).digest()
             batch.producer_id = DERIVED_ID_MIN | int.from_bytes(digest[:8]) >> 2
         batch.data = batch.builder.build(
@@ -168,13 +171,13 @@ class Writer:
 
     def _acquire_producer_id(self, key: tuple[Uuid, int]) -> tuple[int, int]:
         with self._lock:
-            spare = self._idle_producer_ids.get(key)
-            if not spare:
+            idle_ids = self._idle_producer_ids.get(key)
+            if not idle_ids:
                 return DERIVED_ID_MIN | secrets.randbits(62), 0
             self._idle_id_count -= 1
-            if len(spare) == 1:
+            if len(idle_ids) == 1:
                 del self._idle_producer_ids[key]
-            return spare.pop()
+            return idle_ids.pop()
 
     def _release_producer_id(self, key: tuple[Uuid, int], batch: _Batch) -> None:
         sequence = batch.sequence + batch.builder.count
@@ -189,7 +192,8 @@ class Writer:
 def _fingerprint(principal: str, key: str, records: Sequence[NewRecord]) -> bytes:
     """Hash a request.
 
-    The hash includes the records, so reusing a key by mistake loses no records.
+    The hash includes the records. If a client reuses an idempotency key for other records by
+    mistake, they are therefore stored and not dropped as duplicates.
     """
     digest = hashlib.sha256(repr((principal, key)).encode())
     for record in records:
@@ -206,7 +210,11 @@ def _fingerprint(principal: str, key: str, records: Sequence[NewRecord]) -> byte
 def _split_into_batches(
     topic: TopicDescription, records: Sequence[NewRecord], seed: bytes | None
 ) -> dict[int, list[_Batch]]:
-    """Cut the records into batches. With a seed, the same records always make the same batches."""
+    """Split the records into batches, by partition.
+
+    `seed` is the hash of a request with an idempotency key. With it, the same records always give
+    the same batches.
+    """
     count = len(topic.partitions)
     if seed is not None:
         keyless_partition = int.from_bytes(seed[-8:]) % count

@@ -1,4 +1,10 @@
-"""Serves the registry's requests: finds the handler, appends its records, and responds."""
+"""Serves the schema registry's REST API in the broker's web process.
+
+The registry's state is stored in the schemas topic, and `RegistryReplica` is this process's copy of
+it. A handler reads that copy and returns a response, plus any records to append. The records are
+appended only if the topic has not grown meanwhile. Otherwise the handler runs again on the newer
+state.
+"""
 
 from __future__ import annotations
 
@@ -114,12 +120,14 @@ class Registry:
 
         def decide() -> tuple[Position, HandlerResult]:
             with replica.lock:
-                known = (replica.state, rights, self._parser, replica.unlocked)
-                call = Call(*known, path, query, request.body, request.timestamp_ms)
+                shared_arguments = (replica.state, rights, self._parser, replica.unlocked)
+                call = Call(*shared_arguments, path, query, request.body, request.timestamp_ms)
                 return replica.position, handler(call)
 
         if request.schemas_end is None and handler is reading.get_schema:
-            # The topic has no leader. Consumers continue, since an id never changes its meaning.
+            # The end of the schemas topic is unknown, as when it has no leader. A look-up by id is
+            # still served from the local copy, because an id never changes its meaning. Consumers
+            # can thus continue.
             with contextlib.suppress(RegistryError):
                 return decide()[1].response
         replica.catch_up(node)
@@ -173,7 +181,10 @@ def _decode_subject(encoded: str) -> str:
 
 
 class _Rights:
-    """Implements `call.Rights`. Other requests may use the state while the node is asked."""
+    """Implements `call.Rights` by asking the node.
+
+    It releases the replica's lock during each call, so that other requests can use the state.
+    """
 
     def __init__(self, user: UserRequest, replica: RegistryReplica) -> None:
         self._user = user

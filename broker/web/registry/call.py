@@ -1,4 +1,8 @@
-"""What a handler of the registry receives and returns."""
+"""The argument (`Call`) and the result (`HandlerResult`) of a schema registry handler.
+
+The registry's state is stored as records in the schemas topic. A handler changes the registry by
+returning records for app.py to append.
+"""
 
 from __future__ import annotations
 
@@ -45,8 +49,8 @@ class Rights(Protocol):
 class Call:
     """The request and the state that a handler receives.
 
-    A handler changes nothing. It is called again if the log has grown before its records are
-    appended.
+    A handler changes nothing. If another write reaches the schemas topic before the handler's
+    records do, the handler is called again with the newer state.
     """
 
     state: RegistryState
@@ -57,6 +61,7 @@ class Call:
     path: Mapping[str, str]
     query: Mapping[str, list[str]]
     data: bytes
+    """The request's body, not yet decoded."""
     timestamp_ms: int
 
     def subject(self, operation: Operation) -> str:
@@ -101,7 +106,7 @@ class Call:
 
     def flag(self, name: str) -> bool:
         text = self.text(name).lower()
-        # Clients write an option that is not set as their language prints it.
+        # Some clients send an unset option as their language's null value, such as "None".
         if text not in ("true", "false", "", "none", "null", "undefined"):
             raise RegistryError(Code.BAD_REQUEST, f"{name} must be true or false")
         return text == "true"

@@ -1,7 +1,9 @@
-"""The `metadata` and `ruleSet` of a version, which Confluent calls a data contract. Pure.
+"""The `metadata` and `ruleSet` of a schema version, which Confluent calls a data contract.
 
-Serializers run the rules. The registry passes both on from version to version, and merges them with
-those of the config. Stored ones may be any JSON object.
+The registry only stores the rules, and clients' serializers run them. A new version inherits both
+parts from the latest version, and the defaults and overrides in the subject's config are merged in.
+Stored metadata and rule sets may be any JSON object, so this module assumes no structure. It does
+no I/O.
 """
 
 from __future__ import annotations
@@ -58,7 +60,8 @@ def complete_contract(
 def matches(given: Content, stored: Version, config: _Json) -> bool:
     """Return whether the given metadata and rule set match those of a stored version.
 
-    A part that is None matches every version, because a serializer sends neither part.
+    If the given metadata or rule set is None, that part matches every version. Serializers send
+    neither part, and must still find their schema.
     """
     stored_number = properties_of(stored.content.metadata).get(_VERSION_PROPERTY)
     number = str(properties_of(given.metadata).get(_VERSION_PROPERTY, 0))

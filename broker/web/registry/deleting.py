@@ -1,4 +1,8 @@
-"""Soft and permanent deletion of subjects and versions."""
+"""The schema registry's handlers that delete subjects and versions.
+
+As in Confluent's registry, a *soft* deletion hides a version but keeps its schema readable by id. A
+*permanent* deletion removes it, and is allowed only after a soft deletion.
+"""
 
 from __future__ import annotations
 
@@ -61,8 +65,8 @@ def delete_version(call: Call) -> HandlerResult:
 def _subject_to_delete(call: Call) -> str:
     """Return the subject to delete, after checking the right and the query.
 
-    An alias is refused. It shows its target's versions and hides its own, so deleting either would
-    surprise the user.
+    A subject that is an alias is refused. Reads of an alias return its target's versions and hide
+    any versions of its own, so it is unclear which of them the user means to delete.
     """
     subject = call.path["subject"]
     call.rights.require(Operation.DELETE, subject)
@@ -85,7 +89,8 @@ def _subject_to_delete(call: Call) -> str:
 def _check_not_referenced(call: Call, versions: list[Version]) -> None:
     """Raise REFERENCE_EXISTS if another schema still refers to one of the versions.
 
-    Records may still use a soft-deleted schema, so its references must outlast it.
+    A soft-deleted schema may still be needed to decode records. It therefore blocks the permanent
+    deletion of the versions that it refers to, but not their soft deletion.
     """
     leaving = {(version.subject, version.version) for version in versions}
     for version in versions:

@@ -1,4 +1,7 @@
-"""The refusals of the registry, with Confluent's codes. Clients match the first words of some."""
+"""The schema registry's errors, with Confluent's error codes.
+
+Some clients match the first words of a message, so those words must not change.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Parses the schemas of a registry, and keeps recent results."""
+"""Parses the schema registry's schemas, and caches the parsed schemas and their digests."""
 
 from __future__ import annotations
 
@@ -85,7 +85,8 @@ class Parser:
                 text = compact(source.text) if source.kind == "PROTOBUF" else source.text.strip()
                 is_canonical = False
             found = SchemaIdentity(_digest(repr((text, references))), is_canonical)
-            # The key keeps the text alive after a permanent deletion.
+            # The cache key holds the schema's text, even after the schema is permanently deleted. A
+            # long text therefore counts as several entries.
             self._digests.put(source, found, 1 + len(source.text) // 2_000)
         return found
 

@@ -1,4 +1,8 @@
-"""The GET requests for subjects, versions and ids."""
+"""The schema registry's handlers for GET requests: subjects, versions and schemas by id.
+
+The paths and parameters are those of Confluent's REST API. A *context* is a namespace of subjects,
+written as in `:.context:subject`. An *alias* is a subject name that stands for another subject.
+"""
 
 from __future__ import annotations
 
@@ -185,7 +189,8 @@ def permitted_versions(
 def may_read_references(call: Call, contents: list[Content]) -> bool:
     """Return whether the user may read the subjects of all direct and indirect references.
 
-    The messages of parsers and comparisons name the fields of indirect references too.
+    Indirect references matter because error messages from parsing and compatibility checks can
+    reveal their fields.
     """
     waiting = [reference for content in contents for reference in content.references]
     seen: set[Reference] = set()
@@ -220,8 +225,8 @@ def _versions_with_id(call: Call) -> list[Version]:
     if readable := permitted_versions(call, Operation.READ, versions):
         return readable
     try:
-        call.rights.require(Operation.READ, versions[0].subject)  # for the audit log
-    except OttlaError:  # its message names the subject
+        call.rights.require(Operation.READ, versions[0].subject)  # logs the refusal
+    except OttlaError:  # replace its message, which would reveal the subject
         message = f"You need the right 'read' on a subject that has schema {name}."
         raise RegistryError(Code.FORBIDDEN, message) from None
     return versions[:1]

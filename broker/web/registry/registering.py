@@ -1,4 +1,9 @@
-"""The requests that carry a schema: register it, look it up, or test its compatibility."""
+"""The schema registry's handlers that register a schema, look it up, or test its compatibility.
+
+They follow Confluent's REST API. A handler changes nothing itself, but returns the records to
+append to the schemas topic. That topic may also contain schemas that another registry, such as
+Confluent's, has written in a different form.
+"""
 
 from __future__ import annotations
 
@@ -42,8 +47,8 @@ from ottla.schemas.state import (
 REASONS_MAX: Final = 20
 """The most reasons in one refusal."""
 IMPORTED_ID_MAX: Final = 2_100_000_000
-"""The highest id that can be imported (inclusive). New ids of all subjects follow the highest id,
-so an import must leave some free.
+"""The highest id that can be imported (inclusive). Every new schema gets the highest id plus one,
+so an import must leave ids free above its own.
 """
 
 _RELAX_VALIDATION_HINT: Final = ' (the config "validateNewSchemas": false accepts this)'
@@ -84,8 +89,10 @@ class _SubmittedSchema:
     source: SchemaSourceText
     """The parser's input, with the text as it was sent."""
     parsed: Schema | RegistryError
-    """The parsed schema, or the parser's error. A text that no parser accepts can still be found,
-    if another registry has stored it.
+    """The parsed schema, or the parser's error.
+
+    The error is raised only when the parsed schema is needed. Another registry may have stored a
+    text that this parser rejects, and a look-up must still find that text.
     """
     normalize: bool
     config: dict[str, Any]
@@ -102,17 +109,17 @@ def register(call: Call) -> HandlerResult:
         raise unsupported("the parameter 'force'", "set the subject's compatibility to NONE")
     if (is_context(subject) or is_context(subject + ":")) and subject not in state.subjects:
         raise RegistryError(Code.INVALID_SUBJECT, f"'{subject}' is a context; use :.CONTEXT:NAME.")
-    offer = _parse_submitted_schema(call, subject, body)
+    submitted = _parse_submitted_schema(call, subject, body)
     schema_id, number = max(body.id or 0, 0), max(body.version or 0, 0)
     earlier = state.versions(subject)
     candidates = earlier[-1:] if body.version == -1 and not schema_id else earlier
     candidates = [v for v in candidates if schema_id in (0, v.id) and number in (0, v.version)]
-    if known := _find_matching_version(call, offer, candidates):
+    if known := _find_matching_version(call, submitted, candidates):
         return HandlerResult(describe_version(call, known))
-    offer.schema()
+    submitted.schema()
     check_writable(state, subject)
     if mode_of(state, subject) == "IMPORT":
-        content = _check_import(call, subject, offer, schema_id, number)
+        content = _check_import(call, subject, submitted, schema_id, number)
     elif schema_id:
         raise RegistryError(
             Code.NOT_PERMITTED,
@@ -121,10 +128,10 @@ def register(call: Call) -> HandlerResult:
     else:
         if number not in (0, state.next_version(subject)):
             raise invalid_schema(f"the next version is {state.next_version(subject)}, not {number}")
-        offer = _as_next_version(call, subject, offer)
-        content = offer.content
-        _validate_new_schema(call, offer)
-        if reasons := _incompatibilities(call, subject, offer, earlier):
+        submitted = _as_next_version(call, subject, submitted)
+        content = submitted.content
+        _validate_new_schema(call, submitted)
+        if reasons := _incompatibilities(call, subject, submitted, earlier):
             raise RegistryError(
                 Code.INCOMPATIBLE,
                 "Schema being registered is incompatible with an earlier schema for subject "
@@ -132,8 +139,10 @@ def register(call: Call) -> HandlerResult:
                 f"details: [{' | '.join(reasons)}]",
             )
         context = context_of(subject)
-        same = (v.id for v in state.with_content(content) if context_of(v.subject) == context)
-        schema_id = next(same, state.last_id + 1)
+        ids_with_same_content = (
+            v.id for v in state.with_content(content) if context_of(v.subject) == context
+        )
+        schema_id = next(ids_with_same_content, state.last_id + 1)
     number = number or state.next_version(subject)
     if max(schema_id, number) > ID_MAX:
         message = f"No id or version is left, because {ID_MAX} has been used."
@@ -148,12 +157,12 @@ def look_up(call: Call) -> HandlerResult:
     versions = call.versions(subject, deleted=call.flag("deleted"))
     versions.sort(key=lambda version: not version.deleted)
     body.metadata, body.rule_set = body.metadata or None, body.rule_set or None
-    offer = _parse_submitted_schema(call, subject, body)
-    if known := _find_matching_version(call, offer, versions) or _find_matching_version(
-        call, offer, versions, any_references=True
+    submitted = _parse_submitted_schema(call, subject, body)
+    if known := _find_matching_version(call, submitted, versions) or _find_matching_version(
+        call, submitted, versions, any_references=True
     ):
         return HandlerResult(describe_version(call, known))
-    offer.schema()
+    submitted.schema()
     raise RegistryError(Code.SCHEMA_NOT_FOUND, "Schema not found")
 
 
@@ -167,13 +176,13 @@ def check_compatibility(call: Call) -> HandlerResult:
     earlier = call.state.versions(subject)
     if "version" in call.path and (earlier or call.version_number() != -1):
         earlier = [call.version(subject)]
-    offer = _parse_submitted_schema(call, subject, _decode_body(call))
-    known = _find_matching_version(call, offer, earlier)
-    offer = _as_next_version(call, subject, offer)
+    submitted = _parse_submitted_schema(call, subject, _decode_body(call))
+    known = _find_matching_version(call, submitted, earlier)
+    submitted = _as_next_version(call, subject, submitted)
     if known is None:
-        _validate_new_schema(call, offer)
-    is_only_text = known is not None and isinstance(offer.parsed, Exception)
-    reasons = [] if is_only_text else _incompatibilities(call, subject, offer, earlier)
+        _validate_new_schema(call, submitted)
+    is_only_text = known is not None and isinstance(submitted.parsed, Exception)
+    reasons = [] if is_only_text else _incompatibilities(call, subject, submitted, earlier)
     details = {"messages": reasons} if call.flag("verbose") else {}
     return HandlerResult({"is_compatible": not reasons, **details})
 
@@ -236,23 +245,27 @@ def _parse_submitted_schema(call: Call, subject: str, body: _Body) -> _Submitted
     return _SubmittedSchema(content, source, parsed, normalize, config)
 
 
-def _as_next_version(call: Call, subject: str, offer: _SubmittedSchema) -> _SubmittedSchema:
+def _as_next_version(call: Call, subject: str, submitted: _SubmittedSchema) -> _SubmittedSchema:
     latest, number = call.state.version(subject, -1), call.state.next_version(subject)
     return replace(
-        offer, content=contracts.complete_contract(offer.content, latest, offer.config, number)
+        submitted,
+        content=contracts.complete_contract(submitted.content, latest, submitted.config, number),
     )
 
 
 def _resolve_references(call: Call, parent: str, given: list[_Reference]) -> tuple[Reference, ...]:
-    """Resolve the contexts, aliases and version -1 in references, so that the schema
-    never changes.
+    """Resolve each reference to a full subject name and a fixed version number.
+
+    Otherwise a later version, or a changed alias, would change the meaning of the stored schema.
     """
     if len(given) > REFERENCES_MAX:
         raise invalid_schema(f"it has more than {REFERENCES_MAX} references")
     found: dict[str, Reference] = {}
     for sent in given:
         subject = full_name(sent.subject, parent)
-        if not call.state.referrers(subject, sent.version):  # else schemas use this name
+        # If stored schemas already refer to this name and version, keep the name. Otherwise follow
+        # an alias.
+        if not call.state.referrers(subject, sent.version):
             subject = call.state.alias_target(subject) or subject
         call.rights.require(Operation.READ, subject)
         target = call.state.version(subject, sent.version)
@@ -268,18 +281,23 @@ def _resolve_references(call: Call, parent: str, given: list[_Reference]) -> tup
 
 
 def _find_matching_version(
-    call: Call, offer: _SubmittedSchema, versions: list[Version], *, any_references: bool = False
+    call: Call,
+    submitted: _SubmittedSchema,
+    versions: list[Version],
+    *,
+    any_references: bool = False,
 ) -> Version | None:
-    """Return the last version that has the offered text, or else that resolves to the same schema.
+    """Return the last of `versions` with the submitted text, or else with an equivalent schema.
 
-    A generated Avro class has all its types written out, and sends no references. Another registry
-    may have stored the text in another form, or with its keys in another order.
+    Equal schemas can differ in text. A generated Avro class sends its schema with all types inlined
+    and without references. Another registry may have stored the text in another form, or with its
+    keys in another order.
     """
-    new = offer.content
+    new = submitted.content
     is_avro = new.kind == "AVRO"
     candidates = []
     for version in reversed(versions):
-        if version.content.kind == new.kind and contracts.matches(new, version, offer.config):
+        if version.content.kind == new.kind and contracts.matches(new, version, submitted.config):
             has_same_references = {*version.content.references} == {*new.references}
             if has_same_references and version.content.text == new.text:
                 return version
@@ -289,21 +307,24 @@ def _find_matching_version(
         with call.unlocked():
             for version, source in candidates:
                 stored = call.parser.identity(source)
-                is_foreign = version.timestamp_ms is None or not stored.is_canonical
+                is_from_other_registry = version.timestamp_ms is None or not stored.is_canonical
                 if (
-                    is_avro or offer.normalize or is_foreign or source.text == new.text
-                ) and stored.digest == call.parser.identity(offer.source).digest:
+                    is_avro
+                    or submitted.normalize
+                    or is_from_other_registry
+                    or source.text == new.text
+                ) and stored.digest == call.parser.identity(submitted.source).digest:
                     return version
     except INCONCLUSIVE_ERRORS as error:
         raise invalid_schema(error) from None
     return None
 
 
-def _validate_new_schema(call: Call, offer: _SubmittedSchema) -> None:
+def _validate_new_schema(call: Call, submitted: _SubmittedSchema) -> None:
     """Validate a schema that is new. Stored and imported schemas skip these checks."""
-    schema, is_strict = offer.schema(), offer.config.get("validateNewSchemas") is not False
-    texts = dict(source_of(call.state, offer.content).references)
-    for reference in offer.content.references:
+    schema, is_strict = submitted.schema(), submitted.config.get("validateNewSchemas") is not False
+    texts = dict(source_of(call.state, submitted.content).references)
+    for reference in submitted.content.references:
         target = call.state.version(reference.subject, reference.version)
         if target is None or target.deleted:
             raise invalid_schema(
@@ -316,8 +337,8 @@ def _validate_new_schema(call: Call, offer: _SubmittedSchema) -> None:
                 "uses another schema under that name; refer to the same version in both",
                 _RELAX_VALIDATION_HINT,
             )
-    if offer.config.get("validateRules") is True:
-        contracts.check_rules(offer.content.rule_set)
+    if submitted.config.get("validateRules") is True:
+        contracts.check_rules(submitted.content.rule_set)
     hint = ""
     try:
         with call.unlocked():
@@ -326,13 +347,13 @@ def _validate_new_schema(call: Call, offer: _SubmittedSchema) -> None:
                 hint = _RELAX_VALIDATION_HINT
                 schema.check()
                 if schema.kind != "PROTOBUF":
-                    refuse_repeated_keys(offer.source.text)
+                    refuse_repeated_keys(submitted.source.text)
     except InvalidSchema as error:
         raise invalid_schema(error, hint) from None
 
 
 def _check_import(
-    call: Call, subject: str, offer: _SubmittedSchema, schema_id: int, number: int
+    call: Call, subject: str, submitted: _SubmittedSchema, schema_id: int, number: int
 ) -> Content:
     """Check an import, and return the content to store. An id or a version never changes its
     meaning.
@@ -348,19 +369,19 @@ def _check_import(
             f"The id {schema_id} would leave too few ids for new schemas, which follow the "
             f"highest one; import an id up to {IMPORTED_ID_MAX:,}.",
         )
-    taken = call.state.version(subject, number) if number else None
-    if taken is not None and taken.id != schema_id:
+    existing_version = call.state.version(subject, number) if number else None
+    if existing_version is not None and existing_version.id != schema_id:
         raise RegistryError(
             Code.NOT_PERMITTED,
-            f"Version {number} of subject {subject} has the id {taken.id}; "
+            f"Version {number} of subject {subject} has the id {existing_version.id}; "
             "delete it permanently, or import another version.",
         )
     context = context_of(subject)
     versions_with_id = call.state.with_id(schema_id, context)
     if not versions_with_id or context_of(versions_with_id[0].subject) != context:
-        given = offer.content
+        given = submitted.content
         return replace(given, metadata=given.metadata or None, rule_set=given.rule_set or None)
-    if _find_matching_version(call, offer, versions_with_id[:1]) is None:
+    if _find_matching_version(call, submitted, versions_with_id[:1]) is None:
         raise RegistryError(
             Code.NOT_PERMITTED,
             f"Overwrite new schema with id {schema_id} is not permitted: it names another schema.",
@@ -369,16 +390,16 @@ def _check_import(
 
 
 def _incompatibilities(
-    call: Call, subject: str, offer: _SubmittedSchema, earlier: list[Version]
+    call: Call, subject: str, submitted: _SubmittedSchema, earlier: list[Version]
 ) -> list[str]:
     """Return why the subject's compatibility level refuses the schema, latest version first."""
-    config, schema = offer.config, offer.schema()
+    config, schema = submitted.config, submitted.schema()
     latest = earlier[-1] if earlier else None
     direction, _, transitive = str(config["compatibilityLevel"]).upper().partition("_")
     if direction == "NONE":
         earlier = []
     if isinstance(group := config.get("compatibilityGroup"), str):
-        group_value = properties_of(offer.content.metadata).get(group)
+        group_value = properties_of(submitted.content.metadata).get(group)
         if group_value is not None:
             earlier = [
                 v for v in earlier if properties_of(v.content.metadata).get(group) == group_value
@@ -389,7 +410,7 @@ def _incompatibilities(
     compare = partial(_compare, lenient=str(config.get("compatibilityPolicy")).upper() == "LENIENT")
     with call.unlocked():
         if config.get("validateFields") is True:
-            reasons += contracts.reserved_field_faults(schema, offer.content, latest)
+            reasons += contracts.reserved_field_faults(schema, submitted.content, latest)
         for version, source in zip(compared, sources, strict=True):
             name = f"version {version.version}"
             try:
@@ -400,7 +421,7 @@ def _incompatibilities(
                     found = compare(old, schema)
                     reasons += (x.describe(name, forward=True) for x in found)
             except INCONCLUSIVE_ERRORS as error:
-                if reasons:  # they are enough for a verdict
+                if reasons:  # The schema is already known to be incompatible.
                     break
                 raise invalid_schema(error) from None
             except InvalidSchema as error:

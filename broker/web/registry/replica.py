@@ -1,4 +1,9 @@
-"""The web process's copy of the registry, which follows the node's."""
+"""The web process's copy of the schema registry's state, built by replaying the schemas topic.
+
+The *web process* is the node's child process that serves the registry. It reads and appends the
+topic's records through calls to the node. A *log id* identifies the topic's log. If it changes, as
+when the topic is created again, the state is rebuilt from the start.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +33,10 @@ class RegistryReplica:
         self.state = RegistryState()
         self.position: Position = (b"", 0)
         self._loading_state, self._loading_position = self.state, self.position
-        """The state that is being loaded, and its position. The state of another log replaces
-        `state` only when that log is read to its end.
+        """The state that is being loaded, and its position.
+
+        This is normally `state` itself. After the log id has changed, it is a new state, which
+        replaces `state` only when the new log has been read to its end.
         """
         self._load_lock = threading.Lock()
 
@@ -49,7 +56,8 @@ class RegistryReplica:
 
     def _read_to_end(self, node: Exchange) -> None:
         end = node.request.schemas_end
-        # Requests that arrive together would each receive the whole log.
+        # Only one thread at a time loads a new log. Otherwise requests that arrive together would
+        # each read the whole log.
         is_new_log = end is not None and end[0] != self.position[0]
         with self._load_lock if is_new_log else contextlib.nullcontext():
             while True:
@@ -60,7 +68,8 @@ class RegistryReplica:
     def append(self, node: Exchange, at: Position, records: Sequence[Record]) -> bool:
         """Append the records if the log ends at the position `at`, and return whether it did.
 
-        After a refusal, the state is newer than `at`.
+        If the log has grown, nothing is appended. The state is then brought up to date, so that the
+        caller can compute its records again.
         """
         result = node.call(AppendSchemas(*at, [(key, value) for key, value in records]))
         if not self._replay(at, result) and not result.is_appended:
@@ -76,7 +85,9 @@ class RegistryReplica:
             state, (log_id, next_offset) = self._loading_state, self._loading_position
             if log_id != result.log_id:
                 if log_id != requested[0]:
-                    return False  # another thread has found another log; either may be newer
+                    # Another thread has switched to a different log during this call. It is unknown
+                    # which log is newer, so the caller reads again.
+                    return False
                 state, next_offset = RegistryState(), 0
             elif log_id == requested[0] and next_offset < requested[1]:
                 return False

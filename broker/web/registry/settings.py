@@ -1,4 +1,10 @@
-"""/config and /mode: the settings of the registry, of its contexts and of its subjects."""
+"""The schema registry's handlers for `/config` and `/mode`, as in Confluent's REST API.
+
+A *config* holds the compatibility *level*, such as BACKWARD, and related options. A *mode* says
+whether writes or imports are allowed. Both can be set for a *scope*: one subject, a context (a
+namespace of subjects), or the whole registry. A narrower scope takes precedence, except over the
+mode READONLY_OVERRIDE.
+"""
 
 from __future__ import annotations
 
@@ -31,8 +37,10 @@ MODES: Final = ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT")
 COMPATIBILITY_POLICIES: Final = ("STRICT", "LENIENT")
 _DEFAULTS: Final = {"compatibilityLevel": "BACKWARD"}
 _INHERITED_LEVEL_KEY: Final = "levelIsInherited"
-"""The field that marks a config's level as a copy of the registry's. Karapace fails on a config
-without a level, so such a config gets a copy.
+"""The field that marks a stored config's compatibility level as a copy of the inherited level.
+
+Karapace, another registry that may read the same topic, fails on a config without a level. Such a
+config is therefore stored with a copy, which this registry ignores.
 """
 
 
@@ -161,7 +169,8 @@ def _check_alias(call: Call, subject: str | None, alias: str) -> None:
     if further := state.alias_target(target):
         message = f"Subject '{target}' is an alias itself; name '{further}' instead."
         raise RegistryError(Code.INVALID_SUBJECT, message)
-    # Clients fetch a reference by its subject and version, so they would follow the alias.
+    # Clients fetch a referenced schema by subject and version, so they would follow the new alias.
+    # The target must therefore have the same schema under each referenced version.
     for version in state.versions(subject, deleted=True):
         other = state.version(target, version.version)
         if state.referrers(subject, version.version) and not (
