@@ -1,7 +1,8 @@
-"""Commands that other distributions add by the entry point group ``ottla.commands``.
+"""Loads the commands that other packages add through the entry point group ``ottla.commands``.
 
-An entry point names a `typer.Typer`. Installed packages are searched, and plugins loaded, only for
-help, completion and names that are not built in. So they never slow down a built-in command.
+Each entry point refers to a `typer.Typer`. The installed packages are searched only for help, for
+shell completion, and for a command name that is not built in. Plugins therefore never slow down a
+built-in command.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ def installed() -> dict[str, EntryPoint]:
 
 
 class PluginGroup(Group):
-    """The top-level group: built-in commands first, then what is installed."""
+    """The top-level `ottla` group. It looks a name up in the built-in commands, then in plugins."""
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
@@ -60,9 +61,10 @@ class PluginGroup(Group):
 
 
 def _warn_of_unit(error: Any) -> None:
-    """Add to an error that a unit belongs in the value.
+    """Extend an "unknown option" error with the hint that a unit belongs in the option's value.
 
-    Typer suggests --timeout for Kafka's --timeout-ms, but that option is in seconds.
+    For Kafka's --timeout-ms, Typer suggests --timeout. That option is in seconds, so a user who
+    keeps the same number would wait 1,000 times as long.
     """
     from ottla.core.text.similar_names import unit_of
 
@@ -73,13 +75,14 @@ def _warn_of_unit(error: Any) -> None:
 def _load_plugin(entry: EntryPoint) -> Any:
     try:
         app = entry.load()
-    except Exception as error:  # A foreign module can raise any exception at its import.
+    except Exception as error:  # A plugin's module can raise any exception when it is imported.
         return _failing_command(entry.name, f"'ottla {entry.name}' cannot be loaded: {error}")
     if not isinstance(app, typer.Typer):
         return _failing_command(
             entry.name, f"'ottla {entry.name}' is not a command: {entry.value} is wrong"
         )
-    # A callback keeps a plugin with a single command a group: `ottla log dump`.
+    # Without a callback, Typer would collapse a group that has one command into that command, and
+    # `ottla log dump` would become `ottla log`.
     if app.registered_callback is None:
         app.callback()(_empty_callback)
     command = typer.main.get_command(with_plain_help(app))

@@ -228,7 +228,7 @@ def _move_without_goal(
 
 
 def _warn_of_diverged_folders(broker_id: int, holdings: Holdings) -> None:
-    """Warn of log folders that the broker has renamed out of use, and that still contain records."""
+    """Warn of log folders that the broker has taken out of use, but that contain records."""
     for folder in holdings.set_aside:
         note(visible(f"warning: {folder} may have the only copy of committed records."))
     if holdings.set_aside:

@@ -1,4 +1,11 @@
-"""`ottla deploy init | install | add | resize | replace | remove | update | uninstall`."""
+"""`ottla deploy init | install | add | resize | replace | remove | update | uninstall`.
+
+These commands set up a cluster on the user's own machines, with systemd. The *cluster folder*
+(`--out`) is on the administrator's machine. It contains the cluster's keys, its `Plan` (the
+machines with their node ids and ports), and one *machine folder* for each host. The administrator
+copies each machine folder to its host and runs `install` there. `install` and `uninstall` change
+the host on which they run, and the other commands write only the cluster folder.
+"""
 
 from __future__ import annotations
 
@@ -414,7 +421,10 @@ def _translate_file_errors() -> Iterator[None]:
 def _broker_counts(
     hosts: Sequence[str], brokers: list[int] | None, cores: list[int] | None
 ) -> list[int]:
-    """Return the number of brokers of each host, or an empty list without either option."""
+    """Return the number of brokers for each host, from --brokers or --cores.
+
+    The list is empty if neither option was given.
+    """
     if brokers and cores:
         raise typer.BadParameter("use either --brokers or --cores")
     counts = brokers or [*map(brokers_for_cores, cores or ())]
@@ -425,12 +435,16 @@ def _broker_counts(
 
 
 def _refuse_running(plan: Plan, machine: Machine, remedy: str) -> None:
+    """Raise ConfigError if a broker of the machine still accepts connections.
+
+    Revoking the machine's certificate would lock that broker out. `remedy` is the error's advice.
+    """
     from concurrent.futures import ThreadPoolExecutor
 
     from ottla.tools.deploy.service import accepts_connections
 
     addresses = [plan.address(machine.host, number) for number in range(machine.brokers)]
-    # Connect in parallel, since each attempt waits long for a dead machine.
+    # Connect in parallel, because each attempt to reach a dead machine waits for its time-out.
     with ThreadPoolExecutor(len(addresses)) as pool:
         responses = pool.map(accepts_connections, addresses)
     for node_id, address, responds in zip(machine.broker_ids, addresses, responses, strict=True):

@@ -1,4 +1,8 @@
-"""`ottla kill`: crash a node of a local cluster, and report the failover."""
+"""`ottla kill`: crash a node of a local cluster, and report the failover.
+
+A *local cluster* is one that `ottla up` runs on this machine. The command reads the partitions'
+leaders and the active controller before and after the kill, and prints what has changed.
+"""
 
 from __future__ import annotations
 

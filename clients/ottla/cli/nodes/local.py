@@ -1,4 +1,10 @@
-"""`ottla up`, `down`, `kill`, `restart`, `status`, `logs`, `doctor`: a cluster on this machine."""
+"""The commands for a *local cluster*, which `ottla up` runs on this machine.
+
+This module implements `ottla down`, `restart`, `status`, `logs` and `doctor`. It also registers
+`up`, `kill`, `console` and `test-cluster` from the neighbouring modules. `status` and `doctor` work
+with remote clusters too. A *finding* is a problem that `ottla doctor` has detected, with its
+remedy.
+"""
 
 from __future__ import annotations
 

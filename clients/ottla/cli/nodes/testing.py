@@ -61,7 +61,9 @@ def run_test_cluster(
 
     from ottla.tools.local.launcher import shared_launcher
 
-    shared_launcher()  # The launcher imports the server while this process imports the client.
+    # Start the launcher, the process that starts the nodes, early. It imports the server while this
+    # process imports the client.
+    shared_launcher()
 
     from ottla.testing import Cluster
     from ottla.testing.json_commands import JsonCommands
@@ -89,26 +91,33 @@ def run_test_cluster(
             _ignore_signals()
     finally:
         _ignore_signals()
-        cluster.close()  # a signal may have interrupted the first attempt
+        cluster.close()  # A signal may have interrupted the closing at the end of `with cluster`.
 
 
 def _has_input() -> bool:
     """Return whether standard input is something other than /dev/null.
 
-    Go and shells give a child /dev/null by default. Its end must not end the cluster.
+    The cluster is deleted when standard input ends. Go programs and shells may give a child process
+    /dev/null as its input, which ends at once. The cluster must keep running in that case.
     """
     return not os.path.samestat(os.fstat(sys.stdin.fileno()), os.stat(os.devnull))
 
 
 def _print_unbuffered(line: str) -> None:
-    """Write without a buffer, which could not be flushed once the parent has ended."""
+    """Write a line to standard output without buffering.
+
+    If the parent process has ended, the pipe is closed, and flushing a buffer would fail.
+    """
     data = f"{line}\n".encode()
     while data:
         data = data[os.write(sys.stdout.fileno(), data) :]
 
 
 def _interrupt_on_signal_or_parent_exit(parent_pid: int) -> None:
-    """Raise KeyboardInterrupt in this thread, once: at a signal, or when the parent has ended."""
+    """Arrange for one KeyboardInterrupt in this thread, on a stop signal or the parent's exit.
+
+    Later signals are ignored, so that they cannot interrupt the cleanup.
+    """
     thread_id = threading.get_ident()
 
     def interrupt(*_: object) -> None:

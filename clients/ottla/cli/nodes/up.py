@@ -1,4 +1,9 @@
-"""`ottla up`: start a cluster on this machine and, in the foreground, watch it."""
+"""`ottla up`: start a cluster on this machine, and show its state unless `--detach` is given.
+
+The cluster's folder (`--data`) stores the nodes' data and a `ClusterPlan`, which lists the nodes,
+their ports and their settings. A later `ottla up` restarts the cluster from that plan. The optional
+*archive* is a folder or bucket to which the cluster backs up its topics.
+"""
 
 from __future__ import annotations
 
@@ -159,12 +164,14 @@ def started_cluster(
 ) -> Iterator[tuple[LocalCluster, float]]:
     """Start the cluster, and yield it with the seconds that the start took.
 
-    With `detach`, the cluster outlives the block.
+    With `detach`, the cluster keeps running after the `with` block.
     """
     from ottla.tools.local.launcher import shared_launcher
 
     require_posix()
-    shared_launcher()  # The launcher imports the server while this process imports the client.
+    # Start the launcher, the process that starts the nodes, early. It imports the server while this
+    # process imports the client.
+    shared_launcher()
 
     from ottla.tools.local import parent_pipe
     from ottla.tools.local.cluster import locked
@@ -233,7 +240,7 @@ def _cluster_to_start(
     detach: bool,
     secure: bool,
 ) -> LocalCluster:
-    """Return the cluster in the folder, or create one.
+    """Return the cluster in the folder `data`, updated with the options, or create a new one.
 
     Raises OttlaError if the options do not fit the existing cluster.
     """
@@ -310,7 +317,11 @@ def _create_administrator(cluster: LocalCluster) -> None:
 
 
 def _check_settings(plan: ClusterPlan, data: Path, options: list[str]) -> None:
-    """Reject wrong settings before they are stored. `options` name the options that set them."""
+    """Reject invalid settings before they are stored.
+
+    `options` lists the command-line options that changed the settings, for the error message. If it
+    is empty, nothing is checked.
+    """
     from ottla.tools.local.cluster import why_refused
 
     if options and (reason := why_refused(plan, data)):
@@ -333,7 +344,10 @@ def _undo_start(cluster: LocalCluster, running_before: set[int]) -> None:
 
 
 def _start_nodes(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
-    """Start all nodes and wait until every node is a member of the cluster."""
+    """Start all nodes and wait until every node is a member of the cluster.
+
+    If `tied` is true, the nodes stop when this process ends.
+    """
     from ottla.tools.local.health import brokers_seen
     from ottla.tools.local.leaders import rebalance_leaders
     from ottla.tools.local.lost_voters import add_lost_voters, start_lost_voters
@@ -366,9 +380,10 @@ def _start_nodes(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
 
 
 def _warn_of_archive(cluster: LocalCluster) -> None:
-    """Wait for the archive's first manifest, and warn if there is none.
+    """Wait until the cluster has written to its archive, and print a warning if it does not.
 
-    A broker starts even if its store refuses it.
+    The first write is a manifest, the object that lists the archive's contents. A broker starts
+    even if the archive's storage rejects it, so a successful start does not show that backups work.
     """
     from ottla.client import Admin
 
@@ -433,7 +448,7 @@ def console_url(cluster: LocalCluster) -> str | None:
 
 
 def _program_command() -> str:
-    """Return how the user can call this program: by its path if the shell does not find it."""
+    """Return the command with which the user can run `ottla`: its path, if it is not on PATH."""
     program = Path(sys.argv[0])
     is_on_path = any(
         (Path(folder) / program.name).is_file() for folder in os.get_exec_path() if folder

@@ -54,7 +54,11 @@ def watch_until_interrupted(cluster: LocalCluster, *, quiet: bool) -> None:
 
 
 def _is_running_or_restarting(cluster: LocalCluster) -> bool:
-    """Return whether a node runs, or another command is about to start one again."""
+    """Return whether a node runs, or another command is about to start one again.
+
+    A command such as `ottla restart` holds the lock on the cluster's folder while it works. If no
+    node runs and that lock is taken, the cluster therefore counts as restarting.
+    """
     from ottla.tools.local.cluster import locked
 
     if cluster.running():
@@ -76,7 +80,8 @@ def _stop_nodes(cluster: LocalCluster) -> bool:
     if not cluster.exists_in(cluster.directory):
         return True
     with contextlib.ExitStack() as stack:
-        # Wait only for a while: a slow restart must not keep the user from stopping the cluster.
+        # Wait for the folder's lock only for a while. A slow `ottla restart` must not keep the user
+        # from stopping the cluster.
         with contextlib.suppress(OttlaError):
             stack.enter_context(locked(cluster.directory, LOCK_SECONDS_MAX))
         with contextlib.suppress(OttlaError):

@@ -1,4 +1,9 @@
-"""What all commands that connect to a cluster share: their options and the client."""
+"""The options and the admin client that all commands use to connect to a cluster.
+
+A `Target` is the cluster to connect to: its bootstrap addresses and its security settings.
+`find_target` resolves it from the options, the environment variables and the local cluster's
+folder.
+"""
 
 from __future__ import annotations
 
@@ -58,12 +63,15 @@ def client_options(
 
 
 def resolve_bootstrap(given: str | None) -> str:
-    """Return the addresses of `find_target`. Programs written for 0.1.0 call this."""
+    """Return the bootstrap addresses to use. This is kept for programs written for Ottla 0.1.0."""
     return find_target(given).bootstrap
 
 
 def tls_context() -> SSLContext | None:
-    """Return the TLS context that the variables describe. Programs for 0.1.0 call this."""
+    """Return the TLS context that the environment variables describe.
+
+    This is kept for programs written for Ottla 0.1.0.
+    """
     from ottla.client.settings.cluster_settings import _tls_context, from_variables
 
     return _tls_context(from_variables(os.environ))

@@ -1,7 +1,11 @@
-"""The options that choose the cluster and the user. `ottla` itself has them, and each command that
-connects to a cluster accepts them too: ``ottla topic list --cluster staging``.
+"""The connection options, which choose the cluster and the user to log in as.
 
-The options of a command stay its own: ``ottla quota set --user alice`` names the user of a quota.
+They are options of `ottla` itself, and each command that connects to a cluster accepts them too, as
+in ``ottla topic list --cluster staging``. Their values are stored in `target.typed` instead of
+being passed to the command.
+
+If a command has an option of the same name, the command's meaning wins. In ``ottla quota set --user
+alice``, alice is the user whose quota is set, not the user who logs in.
 """
 
 from __future__ import annotations
@@ -20,7 +24,7 @@ if TYPE_CHECKING:
 
 PANEL: Final = "Connection"
 _OPTION_IN_COMMAND_HELP: Final = "cluster"
-"""The option that the help of each command shows. The others are in the help of `ottla`."""
+"""The only connection option that each command's help lists. `ottla --help` lists them all."""
 
 
 def _option(name: str, metavar: str, meaning: str) -> Any:
@@ -102,7 +106,10 @@ def _leaf_commands(group: Any) -> Iterator[Any]:
 
 
 def _copy_for_command(option: Any) -> Any:
-    """Return a copy of an option for a command. Its value is stored, not passed as an argument."""
+    """Return a copy of a connection option, to add to a command.
+
+    The copy stores its value in `target.typed`, and does not pass it to the command's function.
+    """
     repeated = copy.copy(option)
     repeated.expose_value = False
     repeated.hidden = option.name != _OPTION_IN_COMMAND_HELP

@@ -8,7 +8,10 @@ import typer
 
 
 def exclude(options: Mapping[str, bool | None]) -> None:
-    """Refuse the command if two of `options` are used. Each value is true for a used option."""
+    """Raise a usage error if more than one of `options` was given.
+
+    `options` maps each option's name to whether the user gave it.
+    """
     used = [name for name, is_used in options.items() if is_used]
     if len(used) > 1:
         raise typer.BadParameter(f"{used[0]} and {used[1]} exclude each other")

@@ -1,4 +1,4 @@
-"""The folder of a local cluster: the option that names it, and the cluster in it."""
+"""The option `--data`, which selects the folder of a *local cluster* (one that `ottla up` runs)."""
 
 from __future__ import annotations
 
@@ -43,10 +43,12 @@ def chosen_cluster(
     check_address: bool = True,
     only_shows: bool = False,
 ) -> tuple[LocalCluster | None, Target]:
-    """Return the local cluster to show or check, or None, and the target to connect to.
+    """Return the local cluster that a command should use, and the addresses to connect to.
 
-    A folder that is named on the command line must have a cluster. It takes precedence over
-    variables that name another cluster. The keywords are those of `find_target`.
+    The local cluster is None if the command connects to some other cluster. If `--data` is given on
+    the command line, that folder must contain a cluster, and it takes precedence over environment
+    variables that select another cluster. `check_address` and `only_shows` are passed to
+    `find_target`.
     """
     source = context.get_parameter_source("data")
     is_typed = source is not None and source.name == "COMMANDLINE"

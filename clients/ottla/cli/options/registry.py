@@ -31,7 +31,8 @@ RegistryOption = Annotated[
 def named_registry(given: str | None) -> str | None:
     """Return the registry URL that the user chose, or None.
 
-    With --cluster, the variable is ignored, like the other variables.
+    `given` is the value of --registry, and OTTLA_SCHEMA_REGISTRY is the fallback. With --cluster,
+    that variable is ignored, like the other environment variables that describe a connection.
     """
     from ottla.client.settings import target
 
@@ -41,7 +42,10 @@ def named_registry(given: str | None) -> str | None:
 
 
 def registry_of(target: Target, given: str | None = None) -> RegistryClient:
-    """Return a client of the registry. It logs in as the target's user if the registry asks."""
+    """Return a client of the schema registry of the cluster `target`, or of the URL `given`.
+
+    If the registry demands a login, the client uses the credentials of `target`.
+    """
     from urllib.parse import urlsplit
 
     from ottla.client.administration.registry_address import find_registry

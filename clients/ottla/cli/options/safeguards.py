@@ -1,8 +1,8 @@
-"""The options of all commands that change a cluster: `--dry-run` shows the change, `--execute`
-makes it.
+"""The options that guard the commands that change a cluster: `--dry-run`, `--execute` and `--yes`.
 
-Most commands make the change unless `--dry-run` is given. Commands that change groups or abort
-transactions only show it unless `--execute` is given.
+`--dry-run` only shows the change, and `--execute` makes it. Most commands make the change unless
+`--dry-run` is given. Commands that change groups or abort transactions only show the change unless
+`--execute` is given.
 
 On a terminal, a command asks for confirmation before it removes records. Scripts are never asked.
 """
@@ -40,7 +40,8 @@ def is_executed(dry_run: bool, execute: bool, *, by_default: bool) -> bool:
 def report_expected_refusal(reason: str, *, dry_run: bool) -> None:
     """Report that the cluster would refuse a change. With `--dry-run`, the command fails.
 
-    Without it, the preview only warns, since operators look at a group before they stop it.
+    A preview without `--dry-run` only prints a warning. Operators often preview a change to a group
+    before they stop its consumers, and the refusal is expected then.
     """
     if dry_run:
         fail(visible(reason))
@@ -54,7 +55,10 @@ def must_ask(yes: bool) -> bool:
 
 
 def confirm(lines: Iterable[str], action: str) -> None:
-    """Show what will be removed, and end the command unless the user agrees."""
+    """Print `lines`, ask whether to do `action`, and end the command unless the user agrees.
+
+    If there are no lines, this returns without asking.
+    """
     text = "\n".join(map(visible, lines))
     if not text:
         return

@@ -1,7 +1,8 @@
 """Options with a unit, a time or an offset: ``--timeout 30s``, ``--time -2h``, ``retention.ms=7d``.
 
-`ottla.core` parses them. This module adds the clock, and turns a refusal into a usage error. A
-number without a unit has the unit that the option or the setting names.
+The parsers are in `ottla.core.text`. This module passes them the current time, and turns their
+errors into usage errors. A number without a unit is read in the option's or the setting's own unit,
+such as milliseconds for `retention.ms`.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ def usage_errors(option: str | None = None) -> Iterator[None]:
 
 def seconds(given: str | float) -> float:
     """Parse an option that is a number of seconds, at least 0, or a duration with a unit."""
-    text = str(given)  # defaults are parsed too
+    text = str(given)  # Typer also passes an option's default, which is a number.
     with_unit = parse_duration_ms(text)
     if with_unit is not None:
         return with_unit / 1_000
@@ -60,7 +61,10 @@ def seconds(given: str | float) -> float:
 
 
 def setting_value(name: str, text: str) -> str:
-    """Convert the value of a setting to the unit that its name ends with."""
+    """Convert a setting's value to the unit in the setting's name, such as "7d" to milliseconds.
+
+    Prints a warning for a retention below 1,000 without a unit, which is probably a mistake.
+    """
     likely_unit = _RETENTION_UNITS.get(name.removeprefix("log.").removeprefix("local."))
     if likely_unit and re.fullmatch("[1-9][0-9]{0,2}", text):
         note(

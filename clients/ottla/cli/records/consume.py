@@ -66,7 +66,7 @@ class Command(plain_help.Command):
         hint = "it has no value here, and prints the keys; to find a key, use --with-key KEY"
         if any(argument.startswith("--key=") for argument in args):
             raise typer.BadParameter(hint, ctx, param_hint="--key")
-        pairs = list(pairwise(args))  # the parser empties `args`
+        pairs = list(pairwise(args))  # Copy the words first, because the parser empties `args`.
         rest = super().parse_args(ctx, args)
         topics = ctx.params.get("topic") or ()
         if ctx.resilient_parsing or len(topics) + len(ctx.params.get("patterns") or ()) < 2:
@@ -331,7 +331,7 @@ def consume(
             f"an offset belongs to a partition: add --partition, or use --from {offset} for all"
         )
     for name, text in conditions:
-        if text == "":  # an unset shell variable would select every record
+        if text == "":  # An unset shell variable expands to "", which would match every record.
             raise typer.BadParameter("it cannot be empty", param_hint=name)
     exclude(
         {
@@ -350,7 +350,8 @@ def consume(
     target = find_target(bootstrap)
     options = common.client_options(security=target.security)
     with until_interrupted() as interrupted, Cluster(target.bootstrap, options) as cluster:
-        # A replaced leader would report an early end.
+        # Check that the brokers still lead these topics. A leader that has been replaced would
+        # report end offsets that are too low.
         cluster.confirm(None if compiled else topics, required=False)
         decoder = (
             _decoder_factory(cluster, target, schema, registry) if decode or has_filter else None

@@ -7,6 +7,11 @@ from ottla.cli.terminal.output import flush, note
 
 
 def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_end: bool) -> None:
+    """Print records as a member of a consumer group.
+
+    With `to_end`, this stops when each assigned partition has reached the end offset that it had at
+    the start.
+    """
     from ottla.client.consuming.offsets import list_offsets
     from ottla.client.model import ISOLATION_LEVELS, OffsetSpec
 
@@ -37,6 +42,7 @@ def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_e
 
 
 def consume_shared(session: Session, group: str) -> None:
+    """Print records as a member of a share group, and accept each one after it is printed."""
     from ottla.client.share_consumer import MAX_RECORDS, ShareConsumer
 
     with ShareConsumer(

@@ -1,4 +1,8 @@
-"""`ottla consume` without a group: prints the selected stored records, then follows topics."""
+"""`ottla consume` without a group, in which the command assigns the partitions itself.
+
+It first prints the selected *stored* records, which already exist when the command starts. It may
+then *follow* the topics, which means printing new records as they arrive.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,12 @@ def consume_stored(
     *,
     follows: bool,
 ) -> dict[TopicPartition, int]:
-    """Print stored records, and return the offsets at which new records begin."""
+    """Print the selected stored records of a topic, and return each partition's end offset.
+
+    `indexes` are the partitions to read. `start`, `until`, `offset` and `last` are the values of
+    --from, --until, --offset and --last. `follows` is true if the caller goes on to print new
+    records, starting at the returned offsets.
+    """
     from ottla.cli.records.stored_records import StoredRecords
     from ottla.client.model import ISOLATION_LEVELS
     from ottla.tools.search import TopicLog
@@ -57,7 +66,8 @@ def consume_stored(
     stored = StoredRecords(log, ranges, record_filter, lambda: bool(session.interrupted))
     stored.narrow(start, until)
     if last is not None:
-        with on_interrupt(signal.default_int_handler):  # nothing is printed yet
+        # Nothing has been printed yet, so Ctrl-C may interrupt this search at once.
+        with on_interrupt(signal.default_int_handler):
             stored.keep_last(last)
     for records in stored.read(session.left):
         for record in records:
@@ -108,7 +118,8 @@ def follow_offsets(
 ) -> None:
     """Print the records from `starts` on, until the command ends.
 
-    A topic that a pattern finds later is new, and is read from its first record.
+    If a topic begins to match a --pattern later, it has just been created, so it is read from its
+    first record.
     """
     from ottla.client.model import OffsetSpec
 

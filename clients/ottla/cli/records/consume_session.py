@@ -1,4 +1,7 @@
-"""What all ways of `ottla consume` share: the options, the polling loop and Ctrl-C."""
+"""The state, the polling loop and the Ctrl-C handling that all modes of `ottla consume` share.
+
+The modes are in consume_groups.py (with a group) and consume_partitions.py (without one).
+"""
 
 from __future__ import annotations
 
@@ -61,7 +64,10 @@ def new_consumer(session: Session, group: str | None, reset: Start | None) -> Co
 def polls(
     session: Session, poll: Callable[[float, int], list[_Record]], records_max: int = _RECORDS_MAX
 ) -> Iterator[list[_Record]]:
-    """Poll until the command ends, and never ask for more records than may still be printed."""
+    """Yield the records of each poll, until Ctrl-C, --max-messages or --timeout ends the command.
+
+    A poll never requests more records than may still be printed.
+    """
     idle_s, timeout = 0.0, session.timeout
     while not session.interrupted and session.left != 0:
         wait_s = _POLL_SECONDS if timeout is None else min(_POLL_SECONDS, timeout - idle_s)
@@ -76,7 +82,9 @@ def polls(
 def until_interrupted() -> Iterator[list[int]]:
     """Yield a list that stays empty until the first Ctrl-C. A second Ctrl-C interrupts as usual.
 
-    An exception in the middle of a poll would leave it unclear which records have been printed.
+    The first Ctrl-C only adds its signal number to the list, so that the caller can stop between
+    two polls. A KeyboardInterrupt in the middle of a poll would leave it unclear which records were
+    printed.
     """
     interrupted: list[int] = []
 

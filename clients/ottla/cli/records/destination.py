@@ -1,4 +1,9 @@
-"""Prepares the topic that `ottla produce` writes to."""
+"""Prepares the topic that `ottla produce` writes to.
+
+Records in JSON, as `ottla consume --json` prints them, may specify their original topic, partition
+and timestamp. Such *copied* records keep their partition numbers, so the destination topic needs
+enough partitions.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +37,7 @@ class Destination:
         self._has_begun = False
 
     def require(self, partitions: int) -> None:
-        """Raise ConfigError if the topic existed before, with fewer partitions."""
+        """Raise ConfigError if the topic existed before this command and has too few partitions."""
         if (
             not self._is_new
             and self._topic_partitions is not None
@@ -81,14 +86,16 @@ class Destination:
     def _match_source_partitions(self, source: str, *, is_checked: bool) -> None:
         """Create the topic with as many partitions as `source`, if this cluster has that topic.
 
-        With another number, producers would send a key to a partition that lacks its older records.
-        An existing topic with another number causes a warning or an error.
+        Copied records keep their partition numbers. If the two topics had different partition
+        counts, later producers would hash a key to another partition than the one with its older
+        records. If the topic already exists with a different count, this prints a warning or raises
+        ConfigError.
         """
         count = self._partition_count(source)
         if not count or self._topic_partitions in (None, count):
             return
         if self._is_new:
-            # Without the right to create topics, the first record fails and reports that.
+            # If the user may not create topics, sending the first record reports the error.
             with contextlib.suppress(ProtocolError):
                 self._admin.create_topic(self.topic, count)
                 self._creation_text = f"as many partitions as {source} ({count})"
@@ -105,7 +112,7 @@ class Destination:
 
         try:
             entries = self._admin.describe_configs(ConfigResource(ResourceKind.TOPIC, self.topic))
-        except ProtocolError:  # a producer needs no right to read settings
+        except ProtocolError:  # A user who may produce need not be allowed to read the settings.
             return
         settings = {entry.name: entry.value or "" for entry in entries}
         retention = settings.get("retention.ms", "")

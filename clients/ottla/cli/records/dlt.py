@@ -1,4 +1,10 @@
-"""`ottla dlt list | show | retry`: inspect dead letter topics, and send their records again."""
+"""`ottla dlt list | show | retry`: inspect dead letter topics, and send their records again.
+
+A *dead letter*, or *letter*, is a record that a consumer failed to process and wrote to a dead
+letter topic. Its headers describe the original record and the error. To *retry* a letter is to send
+its record to the original topic again. The offsets of a consumer group (`retry_group`) store which
+letters are done. All other letters are *waiting*.
+"""
 
 from __future__ import annotations
 
@@ -220,7 +226,10 @@ def retry(
 
 
 def _retry_progress(reader: Reader, topic: str) -> dict[TopicPartition, Progress] | None:
-    """Return how far each partition is retried, or None if the user may not see that."""
+    """Return the progress of the retries in each partition.
+
+    Returns None if the user may not describe the group that stores the progress.
+    """
     try:
         return reader.progress(topic)
     except ProtocolError as error:

@@ -1,7 +1,10 @@
-"""What `ottla dlt` prints.
+"""Prints the output of `ottla dlt`.
 
-Any producer can write a letter. Its texts pass through `printable`, and JSON is ASCII, so that no
-control character reaches the terminal.
+A *letter* is a record in a dead letter topic, which a consumer failed to process. It is *done* once
+it has been retried or skipped, and *waiting* until then.
+
+Any producer can write a letter, so its contents are not trusted. All its texts pass through
+`printable`, and JSON is printed as ASCII, so that no control character reaches the terminal.
 """
 
 import json
@@ -23,7 +26,7 @@ COUNTED_LETTERS_MAX = 10_000
 _BRIEF_CHARACTERS_MAX = 120
 
 Retried = Mapping[TopicPartition, Progress] | None
-"""The offsets below which letters are done, or None if they are unknown."""
+"""For each partition, which letters are done. It is None if the user may not see that."""
 
 
 @dataclass(slots=True)
@@ -40,7 +43,8 @@ class Summary:
 def summarize(topic: str, letters: Iterator[ConsumerRecord]) -> Summary:
     """Summarize the waiting dead letters of a topic.
 
-    They are counted by reading, because transaction markers and aborted records have offsets too.
+    The letters are read in order to count them. Subtracting offsets would count too many, because
+    transaction markers and aborted records have offsets too.
     """
     oldest = latest = next(letters, None)
     if oldest is None or latest is None:
@@ -139,7 +143,8 @@ def print_report(report: Report, selection: Selection, *, executed: bool, as_jso
 def printable(text: str | bytes | None, characters_max: int | None = None) -> str:
     """Return `text` as one line, with escapes for invalid bytes and control characters.
 
-    A long text loses its middle, because Spring's messages end with the cause.
+    A text longer than `characters_max` is shortened in the middle. The end is kept because the
+    error messages of Spring Kafka end with the cause.
     """
     if text is None:
         return "-"

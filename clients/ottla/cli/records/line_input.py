@@ -81,7 +81,8 @@ def _is_readable(stream: ByteStream) -> bool:
         descriptor = stream.fileno()
     except (OSError, ValueError):  # a stream in memory
         return True
-    if os.isatty(descriptor):  # the waiting keys may be a line that nobody finishes
+    # A terminal may have typed characters that never become a complete line.
+    if os.isatty(descriptor):
         return False
     try:
         return bool(select.select([descriptor], [], [], 0)[0])
@@ -91,11 +92,13 @@ def _is_readable(stream: ByteStream) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """How the lines of an input are read."""
+    """The format of an input: its encoding, its line ends and, for a file, its number of lines."""
 
     encoding: str | None = None
-    """The input's encoding. None means that of the byte-order mark, or unchanged bytes without a
-    mark.
+    """The input's encoding, or None to detect it.
+
+    With None, a byte-order mark selects the encoding. Without a mark, the bytes are left unchanged
+    unless they are recognized as UTF-16.
     """
     cr_ends: bool = False
     """Whether lines end with CR alone."""
@@ -149,9 +152,10 @@ class Utf8Stream:
 
 
 def _unmarked_utf16(sample: bytes) -> str | None:
-    """Return the encoding if a pipe begins with UTF-16 text, or else None.
+    """Return the encoding if the first bytes of a pipe look like UTF-16 text, or else None.
 
-    Small binary numbers have zero bytes too, so control characters rule the text out.
+    UTF-16 without a byte-order mark is recognized by its zero bytes. Binary data with small numbers
+    has zero bytes too, so a sample that decodes to control characters is not treated as text.
     """
     encoding, _ = encoding_of(sample)
     if encoding == "utf-8" or len(sample) < 4 or len(sample) % 2:

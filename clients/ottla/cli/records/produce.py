@@ -336,8 +336,9 @@ def _send_lines(
     """
     skipped = number = 0
     is_checked = is_file(stream)
-    # Ctrl-C is how people end typed input, or an endless pipe. A file has an end of its own, and
-    # a transaction must not commit a part of its input.
+    # Ctrl-C is the normal way to end typed input or an endless pipe. It is an error for a file,
+    # which was not sent completely. It is also an error for piped input in a transaction, which
+    # must not commit only a part of that input.
     needs_end = is_checked or (producer.transactional_id is not None and not stream.isatty())
     try:
         for number, line in lines:
@@ -354,7 +355,7 @@ def _send_lines(
                 destination.prepare(record, producer, is_checked=is_checked)
             _send(producer, destination.topic, record)
             if producer.failed:
-                break  # the rest would fail alike, each after its own deadline
+                break  # The remaining records would fail too, each after waiting for its deadline.
     except TruncatedLineError as error:
         raise OttlaError(f"{error}; {_flush_and_summarize(producer)}") from None
     except ConfigError as error:
@@ -392,7 +393,7 @@ def _flush_and_commit(producer: Producer) -> None:
 
 def _parse_header(text: str) -> tuple[str, bytes]:
     name, separator, value = text.partition("=")
-    # A name with ": " is written as for curl, and the "=" then belongs to the value.
+    # Reject curl's form "Name: value". An "=" in such a value would be mistaken for the separator.
     if not separator or not name or ": " in name or not name.isprintable():
         raise typer.BadParameter(
             f"{text!r} is not NAME=VALUE, for example source=shop", param_hint="--header"
@@ -446,8 +447,8 @@ def _create_producer(
 ) -> Producer:
     """Return a producer.
 
-    With a transactional id it begins a transaction, and aborts it at the end unless it was
-    committed.
+    With a transactional id, the producer has already begun a transaction. Closing the producer
+    aborts that transaction unless it was committed.
     """
     from ottla.client.producer import Producer
     from ottla.client.transactional_producer import TransactionalProducer
@@ -475,7 +476,9 @@ def _create_producer(
 
 
 def _flush_and_summarize(producer: Producer) -> str:
-    """Flush, and return what happened to the lines before a line with a fault."""
+    """Flush the producer, and return a phrase for an error message on what was sent before the
+    error.
+    """
     producer.flush()
     if producer.transactional_id is not None:
         return "the transaction is aborted"

@@ -1,7 +1,8 @@
-"""The text of `ottla consume --format`, with the placeholders of kcat and rpk. Pure.
+"""Parses and applies `ottla consume --format`, with the placeholders of kcat and rpk. It does no
+I/O.
 
-Both tools print nothing but the format, not even a line end. Where they differ, kcat's meaning
-applies: %T is the timestamp, and a null has the length -1.
+As in both tools, only the format is printed, and no newline is added. Where the two tools differ,
+kcat's meaning applies: %T is the timestamp, and the length of a null key or value is -1.
 """
 
 from __future__ import annotations

@@ -1,8 +1,12 @@
-"""Turns the lines of `ottla produce` into records, and warns of lines that look like a mistake.
+"""Turns the input lines of `ottla produce` into records, and warns of lines that look like a
+mistake.
 
-A line is a value, a key and a value, a key to delete, or a record in JSON. `--json` also asks for a
-JSON summary, and scripts use it for that with values that are JSON. Therefore it reads records only
-if the first line can hardly be anything else; `--records` and `--lines` leave no doubt.
+Depending on the options, a line is a value, a key and a value, a key to delete, or a *record in
+JSON*: an object with the record's fields, as `ottla consume --json` prints it.
+
+`--json` has two meanings. It reads records in JSON, and it prints the summary as JSON. Some scripts
+pass it only for the summary, while their values happen to be JSON. So `--json` treats the lines as
+records only if the first line clearly is one. `--records` and `--lines` choose explicitly.
 """
 
 from __future__ import annotations
@@ -23,7 +27,7 @@ if TYPE_CHECKING:
 _SPACES: Final = re.compile(rb"(?:\s|\xc2\xa0|\xe2\x80[\x80-\x8b\xaf]|\xe3\x80\x80)+")
 """White space, including the no-break and typographic spaces of pasted text."""
 _JSON_START: Final = re.compile(rb'\s*(?:[{\[][\s{\[]*|[{\[][\s{\[]*".*[{\[,]\s*)')
-"""The first line of JSON that continues on the next."""
+"""Matches the first line of a JSON document that has several lines."""
 _RECORD_JSON_WARNING: Final = (
     "looks like a record in JSON, but the whole line is sent as a value; add --records to use its "
     "fields, or --lines to confirm"
@@ -52,18 +56,23 @@ class RecordReader:
     key_encoder: Encoder | None = None
     value_encoder: Encoder | None = None
     partitions_needed: int = 0
-    """One more than the highest partition that a line has named."""
+    """One more than the highest partition number in the records that were read so far."""
     _expects_records: bool = False
-    """Whether --json was given although the first line is no record."""
+    """Whether --json was given, but the first line is not a record in JSON.
+
+    A later line that looks like such a record then causes a warning.
+    """
     _warned: set[str] = field(default_factory=set)
 
     def record(self, value: bytes | None) -> NewRecord:
+        """Return a record with this value, and the key, headers and partition from the options."""
         return NewRecord(value, self.key, self.headers, self.partition)
 
     def decided(self, lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, bytes]]:
         """Yield `lines` unchanged, after deciding whether they are records in JSON.
 
-        Leading blank lines are delayed until a later line shows whether they are values.
+        The first line that is not blank decides. Blank lines before it are held back until then,
+        because they are sent if the lines are plain values, and skipped if the lines are records.
         """
         first = []
         if self.reads_records is None and self.has_json_option:
@@ -78,7 +87,8 @@ class RecordReader:
     def read(self, number: int, line: bytes) -> NewRecord | None:
         """Return the record of a line, or None if the line is skipped.
 
-        Raises ConfigError with words that can follow "line 7 ".
+        Raises ConfigError for an invalid line. The message has no subject, as in "has no key
+        separator", because the caller puts the line number before it.
         """
         if self.value_encoder is not None and _is_blank(line):
             return None
@@ -88,7 +98,8 @@ class RecordReader:
     def encoded(self, record: NewRecord) -> NewRecord:
         """Encode a record's key and value with their schemas.
 
-        Raises ConfigError with words that can follow "line 7 ".
+        Raises ConfigError if that fails. The message has no subject, as in "has a value that …",
+        because the caller puts the line number before it.
         """
         if self.key_encoder is not None and record.key is not None:
             record.key = _encode(self.key_encoder, record.key, "key")
@@ -123,7 +134,7 @@ class RecordReader:
         if is_blank and line and (self.reads_records is not None or not self.has_json_option):
             self._warn_once(number, "has only spaces; such lines are sent as records too")
         elif self.value_encoder is not None:
-            pass  # the schema refuses what these warnings are about
+            pass  # Skip the warnings below: encoding with the schema rejects such lines.
         elif line.rstrip()[-1:] in b"{[," and _JSON_START.fullmatch(line):
             self._warn_once(
                 number,
@@ -172,7 +183,10 @@ def _encode(encoder: Encoder, text: bytes, part: str) -> bytes:
 
 
 def _json_field_names(line: bytes) -> set[str]:
-    """Return the field names of a JSON object that has a value, or none for any other line."""
+    """Return the field names of a line that is a JSON object with one of `VALUE_FIELDS`.
+
+    Returns an empty set for any other line.
+    """
     try:
         document = json.loads(line)
     except (ValueError, RecursionError):
@@ -182,6 +196,7 @@ def _json_field_names(line: bytes) -> set[str]:
 
 
 def _is_record(names: set[str]) -> bool:
+    """Return whether a JSON object with these field names is clearly a record, not a plain value."""
     return not names.isdisjoint(_RECORD_ONLY_FIELDS) and (names <= FIELDS or names >= PLACE_FIELDS)
 
 

@@ -16,7 +16,10 @@ if TYPE_CHECKING:
     from ottla.tools.search import Decoder, Shown
 
 _NOTES_MAX = 5
-"""The most notes on why single values are not decoded. The decoder's own warning may follow."""
+"""The most warnings about individual values that could not be decoded.
+
+One more is allowed for the decoder's general warning.
+"""
 
 
 class RecordPrinter:
@@ -64,7 +67,10 @@ class RecordPrinter:
             write(b"\t".join(parts) + b"\n")
 
     def warn(self, reason: str | None, start: str = "") -> None:
-        """Report a reason of the decoder once."""
+        """Print a warning about a decoding problem, unless the same reason was already printed.
+
+        `start` is text to put before the reason. The number of warnings is limited by `_NOTES_MAX`.
+        """
         if not reason or reason.endswith(tuple(self._reported_reasons)):
             return
         if len(self._reported_reasons) < _NOTES_MAX + (not start):

@@ -12,9 +12,10 @@ from ottla.tools.search.schemas import Schemas, SchemaSource, TopicNotReadable, 
 
 
 class CommandSchemas(SchemaSource):
-    """Loads schemas from the registry's topic.
+    """Loads schemas by reading the topic in which the schema registry stores them.
 
-    It uses the REST API instead if the user names a registry, or may not read the topic.
+    It uses the registry's REST API instead if the user has given a registry URL, or may not read
+    that topic.
     """
 
     def __init__(self, cluster: Cluster, target: Target, url: str | None) -> None:
@@ -23,6 +24,10 @@ class CommandSchemas(SchemaSource):
         self._client = None if named_registry(url) is None else registry_of(target, url)
 
     def refresh(self, schemas: Schemas) -> bool:
+        """Load new schemas into `schemas`.
+
+        Schemas from the REST API are converted to records like those of the registry's topic.
+        """
         if self._client is None:
             try:
                 return super().refresh(schemas)
@@ -44,6 +49,7 @@ class CommandSchemas(SchemaSource):
         return not schemas.is_full
 
     def unknown(self, schemas: Schemas, schema: int | str) -> str:
+        """Return the message for a schema that was not found."""
         if self._client is None:
             return super().unknown(schemas, schema)
         return f"you need the right to read a subject with schema {schema}, or there is none"

@@ -46,13 +46,15 @@ class StoredRecords:
     def keep_last(self, count: int) -> None:
         """Narrow the ranges to the newest `count` records that match.
 
-        Offsets cannot be counted instead, because compaction and transactions leave gaps. The
-        records are read again later, which bounds the memory.
+        This reads the records from newest to oldest. Subtracting `count` from the end offsets would
+        not work, because compaction and transactions leave gaps in the offsets. To limit memory,
+        only the offsets are kept, and `read` fetches the records again.
         """
         newest: dict[int, range] = {}
         scan = Scan(self._log, self.ranges, self._filter, newest_first=True)
         while count and not scan.is_done:
-            # A step that runs out of time may return a match before a newer one is found.
+            # The step has no time limit. A step that ran out of time could return an older match
+            # before it has found a newer one.
             for record in scan.step(min(count, _STEP_RECORDS), seconds=math.inf):
                 newer = newest.get(record.partition)
                 stop = record.offset + 1 if newer is None else newer.stop

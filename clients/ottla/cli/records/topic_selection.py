@@ -46,7 +46,10 @@ class TopicSelection:
                 )
 
     def refresh(self) -> bool:
-        """Look for created and deleted topics if that is due. Return whether `names` changed."""
+        """Match the patterns against the cluster's topics again, at most once in `REFRESH_MS`.
+
+        Returns whether `names` changed.
+        """
         if not self._patterns or self._cluster.now_ms() - self._listed_ms < REFRESH_MS:
             return False
         before, self.names = self.names, self._list_topics() or self.names

@@ -1,4 +1,12 @@
-"""`ottla backup`: the state of the archive, and its restore points."""
+"""`ottla backup`: shows and manages the archive and its restore points.
+
+The *archive* is the folder or bucket to which a cluster uploads its records. Several clusters may
+share one. A *restore point* is a consistent state in the archive, from which topics can be
+restored. It is identified by a number, its *generation*, and it expires unless it has a name.
+
+Retention is suspended in a restored topic until an operator *releases* the topic. To *retire* a
+cluster is to delete all its restore points.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +41,7 @@ app = typer.Typer(
 )
 
 RELEASED_AT_ONCE: Final = 100
-"""How many topic names fit into the arguments of one call."""
+"""The most topics that one request releases. More names might not fit into the request."""
 _REPAIR_WARNING: Final = (
     "A repair cannot be undone, even if the objects return. If a copy or the bucket's earlier "
     "versions have them, bring them back instead."

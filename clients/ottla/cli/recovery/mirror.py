@@ -1,4 +1,9 @@
-"""`ottla mirror`: follow another cluster with the same offsets, and take over from it."""
+"""`ottla mirror`: copy another cluster's topics with the same offsets, and take over from it.
+
+A *link* is the named connection through which this cluster copies one *source* cluster. The copied
+topics are read-only until they are *promoted* (see mirror_switch.py). If a topic cannot be copied
+any further, its state is *stopped* until an operator resumes it.
+"""
 
 from __future__ import annotations
 
@@ -47,9 +52,10 @@ if TYPE_CHECKING:
 
 POLL_SECONDS: Final = 1.0
 PATIENCE_SECONDS: Final = 30.0
-"""How long `--wait` waits while no records are left to copy.
+"""How long `--wait` continues if a link is not ready, although it has nothing left to copy.
 
-In that time, a first topic may appear or a problem may end.
+The link may have no topic yet, or may report a problem. This time allows a first topic to appear,
+or the problem to clear.
 """
 BEHIND: Final = 3
 """The exit code of `status` if nothing has failed, but the lag is too high or unknown."""
@@ -408,7 +414,8 @@ def delete(
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         problems: Sequence[str] = ()
-        with contextlib.suppress(OttlaError):  # a broken link must be deletable
+        # A link must be deletable even if its status cannot be read.
+        with contextlib.suppress(OttlaError):
             problems = admin.mirror_status(name).problems
         link = admin.delete_mirror(name, validate_only=not executed)
     _report_link(link, "delete", executed, json_output)
@@ -441,7 +448,9 @@ def _wait_until_caught_up(
 ) -> list[LinkStatus]:
     """Wait until the links have caught up, and return their last status.
 
-    The wait outlasts an unreachable source, but not a stop or a pause, which only an operator ends.
+    The wait continues while the source is unreachable, since it may come back. It ends at once if a
+    link is paused or a topic is stopped, because only an operator can resume them. It also ends
+    after `timeout` seconds, or as `PATIENCE_SECONDS` describes.
     """
     line = ProgressLine()
     started = last_lagging_s = time.monotonic()

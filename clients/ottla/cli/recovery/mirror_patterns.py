@@ -1,4 +1,7 @@
-"""The options that select a link's topics and groups."""
+"""The options of `ottla mirror` that select which topics and groups are copied from the source.
+
+Their values are patterns in which * matches any text, and ? matches one character.
+"""
 
 from __future__ import annotations
 
@@ -27,11 +30,15 @@ ExcludedGroups = Annotated[
 
 
 def non_empty_patterns(patterns: Sequence[str] | None) -> tuple[str, ...] | None:
+    """Return the patterns without the empty ones, or None if the option was not given."""
     return tuple(filter(None, patterns)) if patterns else None
 
 
 def topic_patterns(given: Sequence[str] | None) -> tuple[str, ...] | None:
-    """Split topic patterns at commas, which no topic name has. Refuses regular expressions."""
+    """Split the values of a topic option at commas, which a topic name cannot contain.
+
+    Raises a usage error for a pattern that looks like a regular expression.
+    """
     patterns = [part.strip() for argument in given or () for part in argument.split(",")]
     for pattern in patterns:
         if pattern.startswith(".*") or not set(pattern).isdisjoint("\\^$|()+"):

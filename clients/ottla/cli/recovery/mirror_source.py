@@ -1,7 +1,9 @@
-"""The options that describe the source of a mirror link.
+"""The options of `ottla mirror` that describe the source cluster.
 
-Only options that begin with `--from` count. The connection options, their variables and the local
-cluster belong to the target, and none of their credentials may reach the source.
+A mirror *link* copies topics from the *source* into the *target*, which is the cluster that the
+command connects to. Only the options that begin with `--from` describe the source. The ordinary
+connection options, their environment variables and the cluster of `ottla up` describe the target.
+They are never used here, because the target's credentials must not be sent to the source.
 """
 
 from __future__ import annotations
@@ -72,8 +74,9 @@ def source_of(
 ) -> tuple[str, SourceSecurity]:
     """Return the source's address, which may be empty, and its security.
 
-    `options` take precedence over the file or the named cluster. `target` is the address of the
-    cluster that gets the link.
+    `config` is the path given with --from-config. The values in `options` take precedence over that
+    file, and over the cluster given with --from-cluster. `target` is the address of the cluster
+    that receives the copy.
     """
     from ottla.client.settings.cluster_settings import merged
     from ottla.client.settings.kafka_properties import read_client_properties
@@ -99,7 +102,9 @@ def source_of(
 
 
 def plain_address(text: str) -> str:
-    """Return `text` without the names of listeners, which Kafka's clients ignore too."""
+    """Return bootstrap addresses without prefixes such as "SSL://", which Kafka's clients ignore
+    too.
+    """
     from ottla.client.connections.cluster import parse_bootstrap
 
     if "@" in text or "=" in text:
@@ -116,7 +121,11 @@ def _normalized_addresses(text: str) -> set[str]:
 
 
 def security_from(settings: ClusterSettings, base: SourceSecurity | None = None) -> SourceSecurity:
-    """Return `base` with the contents of the files in `settings`. Asks for a missing password."""
+    """Return the security settings for the source: `base`, overridden by `settings`.
+
+    The result contains the contents of the certificate, key and password files, not their paths. If
+    the user's password is missing, this asks for it.
+    """
     from ottla.client.security import PASSWORD_MECHANISM, TOKEN_MECHANISM
     from ottla.client.settings.cluster_settings import read_secret
     from ottla.client.settings.key_stores import read_store
@@ -159,7 +168,8 @@ def _read_certificates(path: str) -> str:
 def _ask_password(user: str) -> str:
     """Ask for the password of a user at the source.
 
-    The target's prompt remembers its password by the user's name, so it cannot be shared.
+    The prompt for the target cluster caches passwords by user name. Reusing that prompt would send
+    the target's password to the source if both users have the same name.
     """
     if not sys.stderr.isatty():
         raise ConfigError(

@@ -1,4 +1,15 @@
-"""`ottla mirror promote`, `failover` and `reverse`: choose the cluster that accepts writes."""
+"""`ottla mirror promote`, `failover` and `reverse`: choose the cluster that accepts writes.
+
+A mirror *link* copies topics from a *source* cluster into this one. The *copies* are read-only
+until a *switch* opens them for writes:
+
+- `promote` opens them if the source's clients have stopped and every record has been copied.
+- `failover` opens them without the source. Records may be missing, and a transaction may be *torn*,
+  which means that only some of its records were copied.
+- `reverse` is sent to the former source, which then copies from the promoted cluster.
+
+The *obstacles* in a report are the reasons why a switch was refused.
+"""
 
 from __future__ import annotations
 
@@ -189,6 +200,7 @@ def reverse(
 
 
 def _call_for_report(call: Callable[[], Report]) -> Report:
+    """Run a switch and return its report, even if the switch was refused."""
     try:
         return call()
     except SwitchError as error:

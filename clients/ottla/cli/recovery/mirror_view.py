@@ -1,4 +1,9 @@
-"""What `ottla mirror` prints. The source chooses many of these texts, so all pass `visible`."""
+"""Prints the output of `ottla mirror`.
+
+A *link* is the connection through which this cluster copies a *source* cluster. A *promoted* topic
+accepts writes, and is not copied any more. Many of the printed texts come from the source and are
+not trusted, so they pass through `visible`, which escapes control characters.
+"""
 
 from __future__ import annotations
 
@@ -131,9 +136,11 @@ def _print_rows(columns: list[str], rows: list[list[str]], rows_max: int | None)
 
 
 def watch(read: Callable[[], list[LinkStatus]], json_output: bool) -> NoReturn:
-    """Print the status repeatedly, as one line for each reading in JSON.
+    """Read and print the status repeatedly, until Ctrl-C. With `json_output`, print one line each
+    time.
 
-    Only a failure of the first reading, or a refusal, ends the command.
+    An error in the first read ends the command, and so does a ProtocolError at any time. Other
+    errors, such as a lost connection, are printed, and the command keeps trying.
     """
     is_screen = sys.stdout.isatty() and not json_output
     result: list[LinkStatus] | OttlaError = read()

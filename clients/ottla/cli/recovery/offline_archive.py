@@ -1,4 +1,8 @@
-"""Reads an archive without a broker, with code that the server registers as an entry point."""
+"""Reads an *archive*, the folder or bucket with a cluster's backups, without a running broker.
+
+The code for that is in the server's package, which registers it as an entry point. This module
+declares its interface and loads it.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,10 @@ OnProgress = Callable[[int, int], None]
 
 
 class OfflineArchive(Protocol):
-    """The functions of `ottla_server.archive`. `Any` is a dataclass of the server."""
+    """The functions of `ottla_server.archive`.
+
+    A result of type `Any` is one of the server's dataclasses, which the client does not import.
+    """
 
     def list_points(self, url: str, cluster_id: str | None) -> list[RestorePoint]: ...
     def plan(self, url: str, request: RestoreRequest, broker_count: int) -> RestorePlan: ...

@@ -1,4 +1,13 @@
-"""`ottla restore`: a cluster or one topic from the archive, or a cluster from Kafka's disks."""
+"""`ottla restore`: restore a cluster or a topic from the archive, or import Kafka's log
+directories.
+
+The *archive* is the folder or bucket with a cluster's backups, and a *restore point* is a
+consistent state in it. With `--from-kafka`, the directories of a stopped Kafka cluster are first
+*converted*: they are written to the archive, and then restored from there.
+
+Retention is suspended in a restored topic until an operator *releases* the topic with `ottla backup
+release`.
+"""
 
 from __future__ import annotations
 
@@ -198,7 +207,8 @@ def restore(
         if not executed:
             return
     if is_new or (archive is not None and not executed):
-        # A wrong name or time must not leave a cluster behind.
+        # Plan before a cluster is started. Otherwise a wrong restore point name or time would leave
+        # an empty cluster running.
         plan = offline_archive().plan(url, request, brokers or DEFAULT_BROKERS)
         if not executed:
             _print_dry_run(plan, json_output)
@@ -274,7 +284,8 @@ def _check_request(request: RestoreRequest, directories: list[Path], *, from_kaf
 def _archive_of_empty_cluster(cluster: target.Target) -> str:
     """Return the URL of the cluster's archive. Raises OttlaError unless the cluster is empty.
 
-    A conversion may take hours, so this refuses early what the broker would refuse.
+    The broker would also refuse to restore into a cluster that has topics. It would do so only
+    after Kafka's directories are converted, which may take hours.
     """
     from ottla.client.configs import ConfigResource, ResourceKind
 
@@ -293,9 +304,10 @@ def _archive_of_empty_cluster(cluster: target.Target) -> str:
 
 
 def _is_new_cluster(data: Path, url: str) -> bool:
-    """Return whether the folder has no cluster. Raises OttlaError for one of another archive.
+    """Return whether the folder `data` contains no cluster yet.
 
-    A cluster of this archive is accepted, so that the command can be repeated.
+    Raises OttlaError if it contains a cluster that does not use the archive at `url`. A cluster
+    that uses this archive is accepted, so that the command can be repeated.
     """
     from ottla.tools.local.cluster import LocalCluster
 
@@ -353,11 +365,14 @@ def _start_restore(admin: Admin, request: RestoreRequest) -> RestorePlan:
 
 
 def _warn_of_newer_copy(admin: Admin, name: str, plan: RestorePlan) -> None:
-    """Warn if the topic can be undeleted, which also returns records after the restore point."""
+    """Warn if the topic was deleted after the restore point, and can still be undeleted.
+
+    Undeleting the topic would also bring back the records that are newer than the restore point.
+    """
     try:
         deleted = admin.list_deleted_topics()
     except OttlaError:
-        return  # a restore does not need the right to list them
+        return  # A user may restore without being allowed to list deleted topics.
     for topic in deleted:
         if topic.name == name and topic.deleted_timestamp_ms > plan.timestamp_ms:
             undelete = next_steps.command(
@@ -409,9 +424,11 @@ def _topic_ids(admin: Admin) -> dict[str, bytes]:
 
 
 def _check_released(admin: Admin, names: set[str], ids_before: dict[str, bytes]) -> None:
-    """Raise OttlaError unless each of these topics was released and not deleted.
+    """Raise OttlaError if one of the topics in `names` was deleted during the restore.
 
-    A released topic keeps its id. A name is no proof, since a client may create it again.
+    The brokers stop reporting a restore when its topic is released or deleted. A released topic
+    still has the id that it has in `ids_before`. Comparing only names would not be enough, because
+    a client may have created a deleted topic again.
     """
     if not names:
         return
@@ -434,7 +451,8 @@ def _print_dry_run(plan: RestorePlan, json_output: bool) -> None:
 def _print_next_steps(plan: RestorePlan, bootstrap: str, data: Path | None) -> None:
     say(f"Restored {counted(len(plan.topics), 'topic')} at {bootstrap}. Next:")
     if data is not None:
-        next_steps.own_options.pop("data", None)  # these lines choose the folder
+        # The shell lines below select the folder, so the suggested commands need no --data.
+        next_steps.own_options.pop("data", None)
         for line in next_steps.shell_setup(data):
             say(f"  {line}")
     names = [topic.name for topic in plan.topics if not topic.name.startswith("__")]

@@ -1,4 +1,10 @@
-"""`ottla apply`: make a cluster match a file."""
+"""`ottla apply`: make a cluster's topics, settings, users, ACLs, quotas and schemas match a file.
+
+`ottla.tools.apply` does the work. It parses the file into a `Declaration`, and compares that with
+the cluster to get a `Plan` of steps. A risky step, such as one that can remove records, needs a
+`Consent`, which is one of the `--allow-…` options. A plan's *refusals* are errors that no option
+can override.
+"""
 
 from __future__ import annotations
 
@@ -189,14 +195,17 @@ def read_file(file: Path, *, needs_passwords: bool) -> Declaration:
 
 
 def apply_at_start(wanted: Declaration, target: Target, *, quiet: bool) -> bool:
-    """Apply a file to the cluster of `ottla up`. Report a failure, and return False for it."""
+    """Apply a file to the cluster that `ottla up` has just started, and return whether that worked.
+
+    An error is printed, not raised.
+    """
     from ottla.client.administration.registry_address import find_registry
     from ottla.tools.apply.execution import Applier
     from ottla.tools.apply.planner import Options
 
     try:
         with common.admin(target) as admin:
-            # OTTLA_SCHEMA_REGISTRY may name the registry of another cluster.
+            # Use this cluster's own registry. OTTLA_SCHEMA_REGISTRY may point to another cluster's.
             applier = Applier(admin, lambda: registry_of(target, find_registry(admin.cluster).url))
             plan = applier.plan(wanted, Options(development=True))
             _show_plan(plan, target, (), quiet=quiet)
@@ -211,7 +220,11 @@ def apply_at_start(wanted: Declaration, target: Target, *, quiet: bool) -> bool:
 
 
 def _validate(applier: Applier, plan: Plan) -> None:
-    """Let the cluster validate the plan. A user who may only describe gets only a warning."""
+    """Let the cluster validate the plan, without changing anything.
+
+    If the user is not authorized to make the changes, that adds a warning to the plan instead of
+    raising an error.
+    """
     try:
         applier.validate(plan)
     except ProtocolError as error:
@@ -221,6 +234,7 @@ def _validate(applier: Applier, plan: Plan) -> None:
 
 
 def _is_starting(error: BaseException | None) -> bool:
+    """Return whether the error may only mean that the cluster has not finished starting."""
     from ottla.client.errors import ConnectionLostError, DeadlineError, NoClusterError
     from ottla.schemas.client import RegistryError
     from ottla.tools.apply.execution import ApplyError
@@ -246,7 +260,9 @@ def _show_plan(plan: Plan, target: Target, consents: Collection[Consent], *, qui
         more = len(names) - NAMES_SHOWN_MAX
         shown = ", ".join(names[:NAMES_SHOWN_MAX]) + (f" and {more:,} more" if more > 0 else "")
         lines.append(f"These {section} are not in the file, and stay: {shown}")
-    with contextlib.suppress(ReaderGone):  # `| head` must not turn the rest into a success
+    # A closed pipe, as after `| head`, must not end the command successfully before it has applied
+    # or checked the plan.
+    with contextlib.suppress(ReaderGone):
         say("\n".join(map(visible, lines)))
 
 

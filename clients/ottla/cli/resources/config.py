@@ -205,7 +205,10 @@ def _can_remove_records(change: ConfigChange) -> bool:
 
 
 def removals(entries: Sequence[ConfigEntry], changes: Sequence[ConfigChange]) -> Iterator[str]:
-    """Yield a sentence for each valid change that removes records which are kept now."""
+    """Yield a warning for each change that would remove records that the current settings keep.
+
+    `entries` are the current settings. The cluster must have validated `changes` already.
+    """
     from ottla.client.configs import ConfigOperation
 
     for change in filter(_can_remove_records, changes):

@@ -1,4 +1,4 @@
-"""`ottla export`: write a cluster as a file for `ottla apply`."""
+"""`ottla export`: print a cluster's configuration as a file for `ottla apply`."""
 
 from __future__ import annotations
 
