@@ -1,8 +1,9 @@
 """Keeps the modules of earlier releases importable after they have moved or were merged.
 
-An old module is created at its import, with the names of its successor. Nothing in this repository
-imports one. To move a released module, add it to `MODULES`. To move or rename a name of a module
-that stays, leave an alias there. tests/unit/ottla/released_names.txt lists what must be importable.
+When a program imports an old path, the import hook in `ottla/__init__.py` creates a module with all
+names of its *successor*, the module that has the code today. Nothing in this repository imports an
+old path. To move a released module, add it to `MODULES`. To move or rename a name of a module that
+stays, leave an alias there. tests/unit/ottla/released_names.txt lists what must be importable.
 """
 
 from __future__ import annotations
@@ -240,7 +241,10 @@ NAMES: Final = {
     },
     "core.tasks": {"start_in": "start_in_group"},
 }
-"""The names of old modules that their successors do not have: `name` or `other.module:name`."""
+"""For each old module, the names that its successor lacks, each with its replacement.
+
+A replacement is `name` in the successor, or `other.module:name`.
+"""
 
 
 def old_module_spec(name: str) -> ModuleSpec | None:

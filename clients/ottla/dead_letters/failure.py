@@ -4,7 +4,8 @@
     kafka_original-*   Spring's @RetryableTopic: the same values under other names
     __dlq.errors.*     share groups (KIP-1191); numbers are decimal text
 
-Any producer can write these headers. A missing or damaged value is None, never an exception.
+A *dead letter*, or *letter*, is a record in a dead letter topic. Any producer can write these
+headers. A missing or damaged value is None, never an exception.
 """
 
 from collections.abc import Sequence
@@ -42,6 +43,10 @@ class Failure:
     stacktrace: str | None = None
     is_share_group: bool = False
     has_whole_record: bool = True
+    """Whether the letter contains the complete original record.
+
+    If not, a retry reads that record from its topic.
+    """
 
 
 def read_failure(headers: Sequence[Header]) -> Failure:
@@ -50,7 +55,8 @@ def read_failure(headers: Sequence[Header]) -> Failure:
     if names.ORIGINAL_TOPIC in last:
         return _read_spring_failure(names.PREFIX, last, last, _headers_before_failure(headers))
     if "kafka_original-topic" in last:
-        # The record has passed through retry topics. Only the first origin is the listener's topic.
+        # The record has passed through retry topics, and each has appended `original-*` headers.
+        # The first values describe the topic that the listener consumes.
         record_headers = tuple(
             header
             for header in headers
@@ -100,7 +106,8 @@ def _read_spring_failure(
 def _headers_before_failure(headers: Sequence[Header]) -> tuple[Header, ...]:
     """Return the headers that the record had before its latest failure.
 
-    A record that is itself a dead letter keeps the headers of its own origin.
+    Only the last dead letter header of each name is removed. If the failed record was itself a dead
+    letter, its earlier headers are thus kept.
     """
     added = {name: index for index, (name, _) in enumerate(headers)}
     return tuple(

@@ -1,6 +1,7 @@
 """The headers of a dead letter, as Spring's DeadLetterPublishingRecoverer writes them.
 
-They follow the record's own headers, in this order. All names begin with `kafka_dlt-`.
+A *dead letter*, or *letter*, is the copy of a failed record in a dead letter topic. These headers
+follow the record's own headers, in this order. All names begin with `kafka_dlt-`.
 
     exception-fqcn            UTF-8, the class of the exception
     exception-cause-fqcn      UTF-8, only if the exception has a cause
@@ -13,8 +14,9 @@ They follow the record's own headers, in this order. All names begin with `kafka
     original-timestamp-type   CreateTime, LogAppendTime or NoTimestampType
     original-consumer-group   UTF-8
 
-If a dead letter fails again, the exception headers are replaced and the others are appended.
-Spring has no bounds. Here texts are cut, so that a long error cannot make a letter too large.
+If a dead letter fails again, the exception headers are replaced and the others are appended. Spring
+does not limit the size of the headers. Ottla truncates the texts, so that a long error cannot make
+a letter too large.
 
 The module also has the usual names of dead letter topics, and of the group that remembers retries.
 """
@@ -101,7 +103,11 @@ def dead_letter_headers(
 
 
 def _inherited_headers(headers: Iterable[Header]) -> list[Header]:
-    """Drop the headers of earlier exceptions, and all but the latest earlier origins."""
+    """Return the headers that a new letter keeps from the failed record.
+
+    Earlier `exception-*` headers are dropped. Of each `original-*` header, the latest
+    `EARLIER_ORIGINS_MAX` values are kept.
+    """
     seen: Counter[str] = Counter()
     kept = []
     for name, value in reversed(list(headers)):

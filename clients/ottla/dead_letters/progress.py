@@ -1,7 +1,9 @@
 """Tracks which dead letters of a partition have been retried. Pure logic.
 
-All letters below the committed offset of the retry group are done. Letters that were chosen ahead
-of waiting ones are in the metadata of the same commit, so they share its transaction:
+A *letter* is a record in a dead letter topic. `ottla dlt retry` stores its progress as the
+committed offsets of a consumer group, the *retry group*. All letters below the committed offset are
+done. A user can also retry a later letter while earlier ones still wait. Such letters are listed in
+the metadata string of the offset commit, so they are committed in the same transaction:
 
     ottla-retried:2+1,4+3    skip 2 offsets, 1 is done, skip 4, 3 are done
 

@@ -1,4 +1,8 @@
-"""Reads fixed ranges of committed records, so that a command ends while new letters arrive."""
+"""Reads dead letter topics for `ottla dlt`. A *letter* is a record in such a topic.
+
+The reader reads committed records in offset ranges that are fixed in advance. A command therefore
+ends even if new letters keep arriving.
+"""
 
 from collections.abc import Iterator
 

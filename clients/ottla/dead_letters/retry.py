@@ -1,11 +1,14 @@
-"""Sends the records of dead letters back to their partitions.
+"""Sends failed records back to their original partitions, for `ottla dlt retry`.
+
+A *letter* is a record in a dead letter topic. It *waits* until it has been retried or skipped. A
+*call* is one run of `retry`.
 
 - Records and the offsets of their letters are committed in one transaction. A call that is killed
   therefore neither loses nor repeats a record.
 - A call fences earlier calls for the same topic before it reads the committed offsets.
-- The end of every partition is fixed before the first record is sent. A record that fails again
-  at once waits for the next call.
-- Letters that are not selected keep waiting, also before selected ones (progress.py).
+- The end of every partition is fixed before the first record is sent. A record that fails again at
+  once waits for the next call.
+- Letters that are not selected keep waiting, even if later letters are retried (progress.py).
 
 A retry writes with the operator's rights, but any producer of the dead letter topic can name a
 destination in a header. So a topic is not even looked up unless it is allowed.
@@ -124,7 +127,8 @@ class Originals:
             record = next(self._reader.read(key, wanted), None)
         except DecodeError as error:
             raise UnsendableError(str(error)) from None
-        # The copy is no substitute here: it would revive an aborted or a superseded record.
+        # The offset is inside the log, but has no committed record. Do not send the letter's copy
+        # instead: that would revive a record that was aborted, or replaced by a newer one.
         if record is None:
             raise UnsendableError(f"{key[0]}-{key[1]} has no committed record at offset {offset}")
         differs = has_copy and (record.key, record.value) != (letter.key, letter.value)
@@ -266,7 +270,9 @@ def _plan_steps(
     count = 0
     for key, offsets in ranges.items():
         progress = retried.get(key, Progress())
-        clear_from = 0  # no letter waits between this offset and the current letter
+        # All letters from this offset up to the current one are done. It stays 0 until an
+        # unselected letter is passed.
+        clear_from = 0
         for letter in reader.read(key, starting_at(offsets, progress.offset)):
             if progress.is_done(letter.offset):
                 continue
@@ -298,7 +304,8 @@ def _plan_steps(
             progress = after
             count += 1
         else:
-            # This passes the last transaction marker, and renews an offset before it expires.
+            # Commit once more at the end of the partition. This moves the offset past a final
+            # transaction marker, and renews the committed offset so that it does not expire.
             end = max(offsets.start, offsets.stop)
             yield _Step(key, progress if clear_from else progress.with_done(range(end)))
 
@@ -342,7 +349,8 @@ def _group_into_transactions(steps: Iterable[_Step]) -> Iterator[list[_Step]]:
 def _commit(producer: TransactionalProducer, group: str, steps: list[_Step]) -> None:
     try:
         producer.begin()
-        # Offsets first: a missing right on the group then leaves no aborted records behind.
+        # Send the offsets first. If the user lacks the permission for the group, the transaction
+        # then fails before it has written any record.
         latest = {step.key: step.progress for step in steps}
         producer.send_offsets_to_transaction(
             {key: progress.offset for key, progress in latest.items()},

@@ -351,7 +351,8 @@ def _read_record_headers(
     if count < 0:
         raise DecodeError(f"a record claims {count} headers")
     headers: list[tuple[str, bytes | None]] = []
-    for _ in range(count):  # a header has at least two bytes: a false count ends in IndexError
+    # A header has at least two bytes, so a count that is too high soon raises IndexError.
+    for _ in range(count):
         length, cursor = read_varint(data, cursor)
         if length < 0:
             raise DecodeError("a record header has no key")

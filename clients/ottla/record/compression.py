@@ -4,7 +4,8 @@ Output goes into a buffer that never grows beyond the caller's limit. So a decom
 reaches 40,000 : 1) uses at most that much memory before it ends in `DecodeError`. Formats that
 declare their size (snappy) are checked before any memory is allocated.
 
-`compress` reads its result back. A wrong result would receive a valid CRC and reach every replica.
+`compress` decompresses its result and compares it with the input. Otherwise a bug in the library
+would go unnoticed, because the wrong bytes would receive a valid CRC and reach every replica.
 
 Framing, as the Java client writes and reads it:
 - gzip: RFC 1952, level 6; several members in a row are read as one.
@@ -44,7 +45,7 @@ _LZ4_HAS_SIZE = 8  # a flag of the header, which then has 8 bytes more
 _LZ4_HAS_BLOCK_CHECKSUMS = 16  # another flag: 4 bytes follow each block
 _LZ4_UNCOMPRESSED = 1 << 31  # a flag in the length of a block
 _LZ4_END = bytes(4)
-_COMPARISON_CHUNK_BYTES = 64 * 1024  # at a time, since a comparison holds the GIL
+_COMPARISON_CHUNK_BYTES = 64 * 1024  # Bytes compared in one step, since a comparison holds the GIL.
 _BYTEARRAY_BYTES_MAX = 2 * 1024 * 1024
 _INITIAL_BUFFER_BYTES = 64 * 1024
 _GROWTH_FACTOR = 4
@@ -209,7 +210,8 @@ def _decompress_into(data: Buffer, codec: Compression, output: memoryview) -> in
 def _output_full_message(codec: Compression) -> str:
     """Return the text of the library's error for a full output buffer, by provoking that error.
 
-    Only its undocumented text distinguishes that error from damage.
+    The library raises the same exception for a full buffer and for damaged data. Only the message
+    differs, and the message is not documented.
     """
     try:
         _decompress_into(_compress(b"ab", codec, None), codec, new_buffer(1))
@@ -249,9 +251,10 @@ def _compress_lz4(data: memoryview, level: int | None) -> bytes:
 def _lz4_block(plain: memoryview, level: int) -> Buffer:
     """Return one block with its length field.
 
-    `compress_block` ignores the level in cramjam 2.14 and older, so the block is taken from a
-    frame. That works only if the frame has a single block, because further ones are linked.
-    cramjam 2.13 and older begin a new block every 8 KiB.
+    `compress_block` ignores the level in cramjam 2.14 and older, so this function compresses a
+    whole frame and extracts the block. That works only if the frame has a single block, because
+    later blocks depend on earlier ones. Otherwise it falls back to `compress_block`. cramjam 2.13
+    and older begin a new block every 8 KiB.
     """
     frame = memoryview(cramjam.lz4.compress(plain, level=level))
     blocks = frame[len(_LZ4_HEADER) + (frame[4] & _LZ4_HAS_SIZE) :]

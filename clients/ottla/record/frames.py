@@ -21,8 +21,10 @@ from ottla.core.errors import DecodeError
 from ottla.record.compression import Buffer, Compression
 
 BLOCKS_MAX = 256
-"""`check_frame` follows this many lz4 blocks, which bounds its time. Full blocks of the smallest
-size then contain 16 MiB."""
+"""`check_frame` checks at most this many lz4 blocks, which bounds its time.
+
+With full blocks of the smallest block size, that covers 16 MiB.
+"""
 
 _UINT32 = Struct("<I")
 _GZIP_START = b"\x1f\x8b\x08"
@@ -106,7 +108,8 @@ def _check_lz4(data: Buffer, blocks_max: int, step: Callable[[int], None] | None
 def _check_lz4_end(data: Buffer, end: int) -> None:
     """Raise DecodeError if the lz4 frame is cut off, or another frame follows it.
 
-    Java ignores all bytes after the first frame. Padding is harmless, but records would be lost.
+    Java ignores all bytes after the first frame. Trailing padding is therefore accepted, but Java
+    clients would never see the records in a second frame.
     """
     if end > len(data):
         raise DecodeError(_LZ4_TRUNCATED_MESSAGE)

@@ -26,8 +26,10 @@ FIELDS: Final = frozenset(
     {"topic", "partition", "offset", "timestamp", "key", "key_base64", "headers", *VALUE_FIELDS}
 )
 PLACE_FIELDS: Final = frozenset({"topic", "partition", "offset"})
-"""The fields that locate a record. An object with all of them was written by a program, and may
-have fields beyond `FIELDS`.
+"""The fields that locate a record.
+
+An object with all three is taken to be a program's output, so `parse_record` allows unknown fields
+in it.
 """
 
 _HEADER_FIELDS: Final = frozenset({"name", "value", "value_base64"})
@@ -124,7 +126,8 @@ def parse_record(line: bytes) -> NewRecord:
         raise ConfigError(
             f"has the unknown field {min(unknown)!r} (a record has {', '.join(sorted(FIELDS))})"
         )
-    # A missing value is not read as null: a tombstone deletes its key.
+    # Require an explicit value. Treating a missing one as null would write a tombstone, which
+    # deletes the key.
     if sum(name in fields for name in VALUE_FIELDS) != 1:
         raise ConfigError(
             'needs one of value, value_base64 and value_json ("value": null is a tombstone)'

@@ -1,6 +1,7 @@
 """A broker's check of the decompressed records of a batch, without an object per record.
 
-`batch` documents the layout. The check follows every length.
+`batch` documents the layout. The check *walks* the batch: it steps from record to record by their
+length fields, and verifies each length.
 """
 
 from __future__ import annotations
@@ -153,7 +154,8 @@ def _skip_headers(data: Buffer, cursor: int, on_step: Callable[[int], None]) -> 
     count, cursor = read_varint(data, cursor)
     if count < 0:
         raise DecodeError(f"a record claims {count} headers")
-    for number in range(count):  # a header has at least two bytes: a false count ends in IndexError
+    # A header has at least two bytes, so a count that is too high soon raises IndexError.
+    for number in range(count):
         if not number % _RECORDS_PER_STEP:
             on_step(min(count, _RECORDS_PER_STEP))
         length, cursor = read_varint(data, cursor)

@@ -1,4 +1,8 @@
-"""Avro schemas (specification 1.12). Pure."""
+"""Parses and validates Avro schemas (specification 1.12), and implements `Schema` for them. Pure.
+
+The `avro_*` modules beside this one contain the types, the encoder, the decoder and the
+compatibility rules.
+"""
 
 from __future__ import annotations
 

@@ -6,6 +6,8 @@
 A name without a type is a user: ``alice`` is ``User:alice``. The principal ``Group:payments`` is a
 group of users, and the resource ``group:billing`` a consumer group. ``produce`` and ``consume``
 stand for what a producer or a consumer needs, as `kafka-acls --producer` and `--consumer` do.
+
+An *entry* is one ACL.
 """
 
 from __future__ import annotations
@@ -224,9 +226,10 @@ def filters(
 
 
 def pattern_of(resource: Resource, *, prefix: bool) -> PatternType:
-    """Return the type of the pattern.
+    """Return PREFIXED if `prefix` is set, and otherwise LITERAL.
 
-    The cluster has only one name, and ``*`` is never a prefix.
+    The cluster resource and the name ``*`` are always LITERAL, because a prefix has no meaning for
+    them.
     """
     if prefix and resource.type is not ResourceType.CLUSTER and resource.name != WILDCARD:
         return PatternType.PREFIXED

@@ -1,4 +1,5 @@
-"""Access control entries, and the resources and operations that they name.
+"""Access control entries (ACLs, here also called *entries*), and the resources and operations that
+they name.
 
 The numbers are those of Java's `ResourceType`, `PatternType`, `AclOperation` and
 `AclPermissionType`: clients send and receive them.
@@ -13,9 +14,11 @@ from typing import Final
 CLUSTER_NAME: Final = "kafka-cluster"
 """The only resource of type CLUSTER."""
 WILDCARD: Final = "*"
-"""As the name of a literal pattern, every resource of the type; as a host, every address."""
+"""Matches every resource of the type if it is the name of a literal pattern, and every address if
+it is the host.
+"""
 GROUP_PREFIX: Final = "Group:"
-"""With a name after it, the principal that stands for all members of a group of users."""
+"""The prefix of a group principal. ``Group:NAME`` matches all members of the user group NAME."""
 
 
 class ResourceType(IntEnum):
@@ -29,7 +32,11 @@ class ResourceType(IntEnum):
     DELEGATION_TOKEN = 6
     USER = 7
     SUBJECT = 100
-    """A subject of the schema registry. Kafka has no such type, and numbers its own upwards."""
+    """A subject of the schema registry.
+
+    Kafka has no such type. The number is high so that it does not collide with types that Kafka
+    adds.
+    """
 
 
 class PatternType(IntEnum):

@@ -1,28 +1,30 @@
-"""What a client may do, decided by access control entries with the rules of Apache Kafka.
+"""Authorizes a client's operations against the ACLs (*entries*), with the rules of Apache Kafka.
 
 The rules are those of Kafka's StandardAuthorizer, in this order:
 
 1. A super user may do everything.
-2. An entry that denies the operation on the resource decides.
-3. An entry that allows it decides.
-4. If no entry names the resource, `allow_if_no_acl` decides. Otherwise the client may not.
+2. If an entry denies the operation on the resource, the operation is denied.
+3. If an entry allows the operation, it is allowed.
+4. If no entry at all matches the resource, the result is `allow_if_no_acl`. In every other case,
+   the operation is denied.
 
 An entry applies to a client with its principal and host, and to a resource that its pattern
 matches: the same name, a name that begins with a prefixed pattern, or any name for ``*``. The
 principal ``User:*`` is every client. An entry for the operation ALL applies to every operation.
 
-A client may be a member of groups, which Kafka lacks. It then also has the principal ``Group:name``
-of each: in super.users, in entries that deny and in entries that allow. The order of the rules
-stays, so an entry that denies to a group comes before one that allows to the user.
+Unlike in Kafka, a user may be a member of user groups. The client then also matches the principal
+``Group:name`` of each group, in super.users and in all entries. The order of the rules is the same,
+so a DENY for a group overrides an ALLOW for the user.
 
 If an entry allows READ, WRITE, DELETE or ALTER, it also allows DESCRIBE. ALTER_CONFIGS also allows
-DESCRIBE_CONFIGS. What an entry denies implies nothing.
+DESCRIBE_CONFIGS. Denying an operation does not deny any other operation.
 
 A host is an address or a range of addresses such as ``10.0.0.0/8`` (KIP-1276). Addresses are
 compared by value, so that ``::1`` is ``0:0:0:0:0:0:0:1``. Names of machines are not looked up.
 
-A cluster may have 100,000 entries. `AccessRules` finds those of a client and a resource by key, and
-reads no others. Everything here is pure: the broker and the command line decide alike.
+A cluster may have 100,000 entries. `AccessRules` therefore indexes them, and reads only the entries
+for the given client and resource. Everything here is pure, so the broker and the command line reach
+the same decisions.
 """
 
 from __future__ import annotations
@@ -55,15 +57,17 @@ _IMPLIED_BY: Final = {
 _DENYING_OPERATIONS: Final = {
     operation: frozenset({operation, Operation.ALL}) for operation in Operation
 }
-"""The operations of the entries that deny an operation."""
+"""For each requested operation, the operations with which a DENY entry applies to the request."""
 _ALLOWING_OPERATIONS: Final = {
     operation: _DENYING_OPERATIONS[operation].union(_IMPLIED_BY.get(operation, ()))
     for operation in Operation
 }
-"""The operations of the entries that allow an operation."""
+"""For each requested operation, the operations with which an ALLOW entry applies to the request."""
 _ANY_NAME: Final = (PatternType.LITERAL, WILDCARD)
 _PROBE_RESOURCE_NAME: Final = "hardcode"
-"""Kafka first asks about a resource of this name if it needs any resource of a type."""
+"""The arbitrary resource name that Kafka authorizes first, when it checks whether a client may
+access any resource of a type.
+"""
 
 _Key = TypeVar("_Key")
 _Pattern: TypeAlias = tuple[PatternType, str]
@@ -97,7 +101,10 @@ class Decision:
 
     @property
     def reason(self) -> str:
-        """The rule in words, with the group that is a super user."""
+        """The reason for the decision, as text.
+
+        If the client is a super user through a group, the text includes that group.
+        """
         if self.rule is Rule.SUPER_USER and self.group is not None:
             return f"super.users names {GROUP_PREFIX}{self.group}"
         return self.rule.value
@@ -215,8 +222,8 @@ class AccessRules:
         return self._entries.get((permission, resource, principal, hosts))
 
     def patterns_of(self, resource: ResourceType, name: str) -> list[_Pattern]:
-        """Return the patterns that match the name: itself, the prefixed ones, the longest first,
-        and ``*``.
+        """Return the patterns that can match a resource name, in this order: the literal name, its
+        prefixes from the longest to the shortest, and ``*``.
         """
         return [(PatternType.LITERAL, name), *self.prefixes_of(resource, name), _ANY_NAME]
 
@@ -243,7 +250,9 @@ class ClientRules:
         client_principals: dict[str, str | None] = {principal: None}
         client_principals |= {GROUP_PREFIX + group: group for group in sorted(groups)}
         self._principals = client_principals | {EVERYONE: None}
-        """The principals of the entries that apply, each with the name of its group."""
+        """Maps each principal that this client matches to its group name, or to None if it is not a
+        group.
+        """
         self._super_user = next(
             (candidate for candidate in client_principals if candidate in rules.super_users), None
         )
@@ -304,8 +313,9 @@ class ClientRules:
         resource: ResourceType,
         patterns: Iterable[_Pattern],
     ) -> Acl | None:
-        """Return the entry for the client with one of the operations and the first of the
-        patterns.
+        """Return an entry that applies to this client and has one of `operations`, or None.
+
+        `patterns` are tried in order.
         """
         found = self._entries(permission, resource)
         if not found:

@@ -27,7 +27,10 @@ NONCE_PATTERN: Final = r"[!-+\--~]+"
 """Printable ASCII without the comma."""
 BASE64_PATTERN: Final = r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?"
 EXTENSIONS_PATTERN: Final = r"(?:,(?!m=)[A-Za-z]+=[^,]+)*"
-"""Attributes that a peer may ignore. `m` announces one that it must understand."""
+"""Optional extension attributes, which a peer may ignore.
+
+The attribute `m` is excluded, because it marks a mandatory extension.
+"""
 
 
 class ScramMechanism(IntEnum):

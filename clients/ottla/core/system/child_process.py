@@ -16,9 +16,11 @@ from ottla.core.system.installed_files import active_files
 def python_command(code: str, *arguments: str) -> list[str]:
     """Return the command with which a node runs `code` in a child process.
 
-    The child ignores SIGHUP, which is for the node. It receives the node's module path, since the
-    server's packages are not on the default path. It runs the node's release, and needs
-    `inherited_descriptors` for that. Raises OSError if that release or its Python is gone.
+    The child ignores SIGHUP, because that signal is meant for the node. It receives the node's
+    module path, since the server's packages are not on the default path. The child runs the same
+    release of Ottla as the node, even if the installed files have been replaced since
+    (installed_files.py). For that, it must be started with `inherited_descriptors`. Raises OSError
+    if that release or its Python is gone.
     """
     start = (
         "import signal; signal.signal(signal.SIGHUP, signal.SIG_IGN); "

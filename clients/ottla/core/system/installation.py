@@ -1,7 +1,8 @@
 """Where Ottla is installed, and how a user adds an extra to that installation.
 
-No package index has Ottla, so a stranger could publish a package of its name. Advice therefore
-names Ottla only together with its source, which installers record in direct_url.json (PEP 610).
+No package index has Ottla, so a stranger could publish a package of its name. A suggested install
+command therefore never contains the bare name. It always includes the URL or path from which this
+copy was installed, which installers record in direct_url.json (PEP 610).
 """
 
 from __future__ import annotations
@@ -41,8 +42,8 @@ def library_folders() -> list[str]:
     """Return the folders from which a node imports, in order.
 
     Ottla's own folders come first, because its installer has put fitting libraries there. Other
-    folders count only if packages are installed in them. So a node sees no source of the user's
-    project, where a file may have the name of any library.
+    folders are included only if packages are installed in them. This excludes the source folders of
+    the user's project, where a file could shadow a library of the same name.
     """
     installed = {folder: _distributions_in(folder) for folder in _module_path()}
     folders = [_CLIENT_FOLDER, server_folder() or _CLIENT_FOLDER]
@@ -146,7 +147,8 @@ def _extra_requirements(client: Distribution | None, extra: str) -> Iterator[str
 def _source_arguments(client: Distribution | None, extra: str) -> list[str]:
     """Return the installer's arguments for an extra, from the source of this installation.
 
-    The server requires the client. Both are named, or an installer might search an index.
+    The server requires the client. The arguments give the source of both, because the installer
+    might otherwise look for the client in a package index.
     """
     from urllib.parse import urlsplit
     from urllib.request import url2pathname
@@ -166,7 +168,8 @@ def _source_arguments(client: Distribution | None, extra: str) -> list[str]:
         folder, _, name = url.rpartition("/")
         if origin.get("subdirectory") == "clients":  # an archive of the repository
             repository = url
-        elif name.startswith("ottla-"):  # a built package, which a release has beside the server's
+        # A built package. A release publishes the server's package in the same folder.
+        elif name.startswith("ottla-"):
             if extra != "server":
                 return [f"ottla[{extra}] @ {url}"]
             return [f"ottla @ {url}", f"ottla-server @ {folder}/{_server_package_name(name)}"]

@@ -8,7 +8,7 @@ it starts, and its children inherit that file:
 
 A module whose file is unchanged is imported as usual, with its cached bytecode. Otherwise it is
 compiled from the copy. Libraries are too large to copy. If another version has replaced a library,
-its remaining modules are refused with `FilesReplaced`.
+importing a module of it that is not loaded yet raises `FilesReplaced`.
 
 Children run this module's source before they can import Ottla. At its top level, it must therefore
 import only the standard library.
@@ -103,8 +103,9 @@ class InstalledFiles:
     def first_replaced(self, *, is_thorough: bool) -> str | None:
         """Return the name of a file or library that was replaced or removed, or None.
 
-        Unless `is_thorough`, checks all files only if the `__init__.py` of a package was written,
-        as pip always does. Raises OSError.
+        Without `is_thorough`, this first checks only the top `__init__.py` of each package, which
+        pip rewrites in every installation. The other files are checked only if one of those has
+        changed. Raises OSError.
         """
         if not os.path.exists(sys.executable):
             return sys.executable
@@ -204,7 +205,8 @@ class _Loader(SourceFileLoader):
         self._files = files
 
     def get_code(self, fullname: str) -> CodeType | None:
-        # The check follows the read, because an installation may be in progress.
+        # Load first, and check the file afterwards. In the other order, an installation could
+        # replace the file between the check and the load.
         with suppress(OSError, SyntaxError, ValueError, EOFError):
             code = super().get_code(fullname)
             if self._files.is_unchanged(self.path):

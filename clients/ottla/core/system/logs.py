@@ -38,7 +38,7 @@ FORMATS = ("text", "json")
 _REQUEST_FIELDS = ("request_id", "client_id", "api", "api_version")
 
 # Characters that end a line for some reader, control a terminal, or turn the writing direction.
-# Logs contain names that strangers chose.
+# They are escaped, because logs contain names that untrusted clients choose.
 _ESCAPES = {code: f"\\x{code:02x}" for code in (*range(0x20), *range(0x7F, 0xA0))} | {
     0x0A: "\\n",
     0x0D: "\\r",
@@ -143,7 +143,10 @@ def logs_json_to_stderr() -> bool:
 
 
 def reopen_log_file(handler: logging.Handler) -> None:
-    """Follow a rotation by another program. If the path cannot be opened, the old file stays."""
+    """Reopen the log file after another program, such as logrotate, has renamed it.
+
+    If the path cannot be opened, logging continues in the old file.
+    """
     if isinstance(handler, _PrivateRotatingFile):
         try:
             if (old := handler.setStream(handler._open())) is not None:

@@ -1,4 +1,5 @@
-"""Everything that differs between Linux, macOS and Windows. No other module names such a feature.
+"""Everything that differs between Linux, macOS and Windows. Other modules use system-specific
+features only through this one.
 
 Linux runs everything. macOS runs everything too, with the substitutes that the functions here
 describe. Windows runs clients and applications, but no nodes (`require_posix`).
@@ -36,7 +37,8 @@ def _optional_module(name: str) -> Any:
         return None
 
 
-# Type checkers know only the names of one system.
+# These aliases are typed as Any, because a type checker knows only the attributes that exist on one
+# system.
 _os: Final[Any] = os
 _signal: Final[Any] = signal
 _time: Final[Any] = time
@@ -91,7 +93,7 @@ SEND_MORE: Final[int] = getattr(socket, "MSG_MORE", 0)
 HAS_SENDFILE: Final = bool(SEND_MORE) and hasattr(os, "sendfile")
 """Whether the system has Linux's sendfile.
 
-That of macOS does not count: if a signal interrupts it, Python repeats the call, and the peer
+The sendfile of macOS is not used: if a signal interrupts it, Python repeats the call, and the peer
 receives some bytes twice.
 """
 
@@ -120,7 +122,9 @@ def detect_dead_peer(connection: socket.socket, seconds: int) -> None:
 
 
 _ESTABLISHED: Final = {"TCP_INFO": 1, "TCP_CONNECTION_INFO": 4}
-"""The options of Linux and macOS whose first byte is the state, and its value while open."""
+"""The socket options of Linux and macOS whose first byte is the TCP state, each with the value of
+that byte for an established connection.
+"""
 
 
 def has_peer_closed(connection: socket.socket) -> bool:
@@ -138,7 +142,9 @@ def has_peer_closed(connection: socket.socket) -> bool:
 
 class TcpState(NamedTuple):
     arrivals: int = 0
-    """A count that grows when new bytes reach the socket, even behind a lost packet."""
+    """A counter that grows when new bytes reach the socket, even if they arrive out of order after
+    a lost packet.
+    """
     shortest_round_trip_ms: float = 0
     recent_round_trip_ms: float = 0
     """The smoothed mean of the round trip, plus twice its deviation."""
@@ -338,7 +344,8 @@ def delayed_btrfs_bytes(descriptor: int) -> int:
     digits = _fcntl.ioctl(descriptor, _BTRFS_IOC_FS_INFO, bytes(1024))[16:32].hex()
     name = "-".join((digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:]))
     folder = Path("/sys/fs/btrfs", name, "allocation/data")
-    # Bytes move from the second counter to the first. In this order, none are counted twice.
+    # The kernel moves bytes from `bytes_may_use` to `bytes_reserved`. Reading `bytes_reserved`
+    # first ensures that no byte is counted twice.
     return sum(int((folder / file).read_text()) for file in ("bytes_reserved", "bytes_may_use"))
 
 
@@ -369,16 +376,18 @@ def memory_bytes() -> int:
 def write_back(descriptor: int, position: int, size: int) -> OSError | None:
     """Start writing these bytes of a file to the disk, and wait for them. This is not an fsync.
 
-    Returns the disk's error, which the next sync must report: on old kernels and some file systems,
-    waiting consumes it. Other errors are raised.
+    Returns the disk's write error, or None. The caller must report that error at its next sync: on
+    old kernels and some file systems, the wait clears the error, so fsync would succeed. Other
+    errors are raised.
 
     Only Linux has the call. The kernel of macOS writes early by itself.
     """
     if (sync_file_range := _sync_file_range()) is None:
         return None
     if sync_file_range(descriptor, position, size, _SYNC_FILE_RANGE_WRITE):
-        return None  # this consumes no error, and a sandbox may forbid the call
-    # Linux reports an error once to each opening of a file, so another opening waits.
+        return None  # Starting the write clears no error, and a sandbox may forbid the call.
+    # Linux reports a write error once to each open file description. Wait on a second one, so that
+    # an fsync on `descriptor` still reports the error.
     with open(f"/proc/self/fd/{descriptor}", "rb", buffering=0) as other:
         if not sync_file_range(other.fileno(), position, size, _SYNC_FILE_RANGE_WAIT_AFTER):
             return None
@@ -611,8 +620,8 @@ def process_started(pid: int) -> str | None:
     # The command's name is in parentheses and may contain any character, spaces included.
     fields = stat.rpartition(")")[2].split()
     state, threads, started = fields[0], int(fields[17]), fields[19]
-    # The state is that of the main thread. Another thread, which may wait for a disk, keeps all
-    # files open.
+    # The state describes only the main thread. While another thread still exists, for example
+    # waiting for a disk, the process keeps its files open and has not ended.
     return None if state in ("Z", "X") and threads <= 1 else f"{boot_id() or ''}:{started}"
 
 
@@ -674,12 +683,18 @@ def inherited_by_fork() -> object | None:
 
 
 def packet_socket_pair() -> tuple[socket.socket, socket.socket]:
-    """Return two connected sockets that keep message boundaries. Needs `inherited_by_fork`."""
+    """Return two connected sockets that keep message boundaries.
+
+    Call this only if `inherited_by_fork` does not return None.
+    """
     return socket.socketpair(type=socket.SOCK_SEQPACKET)
 
 
 def thread_count() -> int:
-    """Count this process's threads, including native libraries'. Needs `inherited_by_fork`."""
+    """Count this process's threads, including those of native libraries.
+
+    Call this only if `inherited_by_fork` does not return None.
+    """
     return len(os.listdir("/proc/self/task"))
 
 
@@ -728,7 +743,10 @@ def open_semaphore() -> FileIO | None:
 
 
 def move_to_this_core(thread: threading.Thread, core: int | None) -> int | None:
-    """Bind a thread to the core of the caller, unless that is `core`. Return the core.
+    """Bind `thread` to the CPU core on which the caller runs, and return that core.
+
+    `core` is the core to which the thread is already bound. If the caller runs there, nothing
+    changes.
 
     Returns None if the system cannot do that, like macOS.
     """

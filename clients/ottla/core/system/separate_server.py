@@ -3,15 +3,15 @@
 A project then needs only the client, and keeps its own versions of the server's libraries. The
 search has this order, and takes the first server of the client's version:
 
-1. the variable OTTLA_SERVER_PATH, which excludes all others,
+1. the variable OTTLA_SERVER_PATH (if it is set, no other place is searched),
 2. this environment,
 3. the environments of the commands `ottla` and `ottla-server` on the PATH,
 4. the folders of uv and pipx, since an IDE or a CI job often lacks their commands on its PATH,
-5. the folder into which the advice of this module installs a server.
+5. the folder used by the install command that this module suggests.
 
-The versions must be equal, because the launcher and the control channel have no stable protocol.
-Between releases, many commits share a version. So if both come from git, the commits must be equal
-too, unless the variable names the server.
+The versions must be equal, because the client starts and controls local nodes through a protocol
+that may change in any release. Between releases, many commits share a version. So if both come from
+git, the commits must be equal too, unless the variable names the server.
 
 Nothing here installs or downloads anything.
 """

@@ -25,7 +25,8 @@ def invisible_warning(subject: str, text: str) -> str | None:
 
 
 def escape_unencodable_output() -> None:
-    """Escape characters that the locale lacks on standard output, so that they end no program.
+    """Escape characters that the locale lacks on standard output, so that printing them raises no
+    error.
 
     Standard error does this by itself.
     """

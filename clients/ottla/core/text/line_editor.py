@@ -1,4 +1,8 @@
-"""Edits typed lines as the line mode of a terminal does, without its limit of length. Pure."""
+"""Edits typed lines as the line mode of a terminal does, without its limit of length. Pure.
+
+terminal_input.py turns the terminal's line mode (ICANON) off, and passes the raw keys to
+`LineEditor`.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +49,11 @@ class LineEditor:
         self._line.clear()
 
     def add_type_ahead(self, data: bytes) -> None:
-        """Add text that the terminal has edited and shown. Linux stores its Ctrl-D as a zero."""
+        """Add *type-ahead*: text that was typed while the line mode was still on.
+
+        The terminal has already edited and echoed this text. Linux delivers a Ctrl-D in it as a
+        zero byte.
+        """
         for byte in data:
             if self.has_ended:
                 break
@@ -57,7 +65,10 @@ class LineEditor:
                 self._finish_line()
 
     def add_keys(self, data: bytes) -> bytes:
-        """Apply keys, and return what the screen must show. Raises ConfigError at the limit."""
+        """Process typed keys, and return the bytes to echo.
+
+        Raises ConfigError if the line exceeds `LINE_BYTES_MAX`.
+        """
         keys, echo = self._keys, bytearray()
         for byte in data:
             if self.has_ended:

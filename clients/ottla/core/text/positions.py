@@ -158,9 +158,11 @@ def parse_position(
 
 
 def check_offset(offset: int, log_end_offset: int) -> None:
-    """Refuse an offset beyond the log that looks like a time since 1970, from seconds to ns.
+    """Raise ConfigError if an offset beyond the log end looks like a Unix timestamp, in any unit
+    from seconds to nanoseconds.
 
-    Such an offset would become the log's end, and skip every record.
+    The user has probably meant a time. Used as an offset, the number would be clamped to the log
+    end, and every record would be skipped.
     """
     for per_second in (1, 10**3, 10**6, 10**9):
         if offset > log_end_offset and offset // per_second in _PLAUSIBLE_EPOCH_SECONDS:

@@ -1,6 +1,7 @@
 """Suggests names for a misspelt setting, and warns if a suggestion has another unit. Pure.
 
-A user who only renames retention.hours=24 to retention.ms=24 deletes every record.
+The warning matters: a user who changes retention.hours=24 to retention.ms=24 and keeps the number
+would delete every record.
 """
 
 from __future__ import annotations
@@ -20,7 +21,8 @@ def did_you_mean(
 ) -> str | None:
     """Return a question with up to `count` similar names, or None if there are none.
 
-    The names may be variables. A time is never suggested for a size, nor a size for a time.
+    The names may also be those of environment variables. A time is never suggested for a size, nor
+    a size for a time.
     """
     ending = _last_word(typed)
     quantity = _unit_kind(ending)

@@ -101,7 +101,10 @@ class _Terminal(io.RawIOBase):
         self._descriptor = descriptor
         self._is_secret = is_secret
         self._saved_mode: list[Any] | None = None
-        """The mode to restore. None while the terminal has that mode."""
+        """The terminal's original mode, which must be restored.
+
+        None while the terminal is in its original mode.
+        """
         self._type_ahead_bytes = 0
         """How many of the unread bytes the line mode has already edited and shown."""
         self._line_bytes_max = _line_limit_bytes(descriptor)
@@ -180,8 +183,9 @@ class _Terminal(io.RawIOBase):
 
     def _leave_line_mode(self) -> None:
         try:
-            # A background job stops here until it is in the foreground. Before that, it would
-            # save the mode of the shell's own editor.
+            # This call suspends a background job until it is in the foreground. Otherwise the next
+            # line would save the mode that the shell's line editor has set, and restore that wrong
+            # mode later.
             termios.tcflow(self._descriptor, termios.TCOON)
             self._saved_mode = termios.tcgetattr(self._descriptor)
             flags = self._saved_mode[_LOCAL_FLAGS]
@@ -217,7 +221,11 @@ class _Terminal(io.RawIOBase):
                 pass
 
     def _echo(self, data: bytes) -> None:
-        """Show input. Drop it if the screen is blocked: a script may write without reading."""
+        """Echo typed input.
+
+        The echo is dropped if the terminal accepts no output, as when a script writes to the
+        terminal but never reads from it.
+        """
         with contextlib.suppress(OSError):
             while data and self._shows_input:
                 seconds = 0 if self._is_echo_blocked else _ECHO_SECONDS_MAX
