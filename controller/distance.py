@@ -2,14 +2,17 @@
 
 A saturated link drops packets, including heartbeats. TCP retransmits a packet after about two round
 trips, and doubles that time after each further loss. A connection over a long or saturated link is
-therefore sometimes silent for seconds, although both ends are healthy. `UsualDelay` cannot learn
-this, because the first such silence already exceeds its limit.
+therefore sometimes silent for seconds, although both ends are healthy. The adaptive time-outs of
+`UsualDelay` (timeouts.py) cannot learn this, because the first such silence already exceeds the
+time-out.
 
-No peer therefore counts as silent before `silence_ms_min()`. The value comes from the round trips
-that the kernel measures, which a busy or stuck process does not extend. Within one region it is 0.
+So a peer is treated as failed only after it has been silent for at least `silence_ms_min()`. The
+value comes from the round trips that the kernel measures, which a busy or stuck process does not
+extend. Within one region it is 0.
 
-A process uses the value of its worst link for all peers, because its connections share the queues
-of its site, and gRPC hides its own sockets. Any thread may call these functions.
+A process uses the value of its worst link for all peers, for two reasons. All its connections pass
+through the same network queues of its site, and gRPC does not expose its sockets, so they cannot be
+measured. Any thread may call these functions.
 """
 
 from __future__ import annotations
@@ -52,5 +55,6 @@ def has_distant_peer() -> bool:
 
 
 def silence_ms_min() -> int:
+    """Return how long a peer must be silent, in ms, before any time-out may treat it as failed."""
     longest_ms = max(_round_trips_ms.copy().values(), default=0)
     return min(int(TIMEOUT_ROUND_TRIPS * longest_ms), SILENCE_MS_MAX)

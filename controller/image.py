@@ -1,4 +1,12 @@
-"""The controller's copy of the metadata."""
+"""The controller's in-memory copy of the metadata, called its *image*.
+
+The Raft thread applies the metadata log, and passes each result to the event loop as an *event*
+(state_machine.py). The image applies these events. It also keeps the recent changes in encoded
+form, its *history*, so that a broker that reconnects needs no full snapshot.
+
+Large events are applied in *steps*: a generator yields between them, so that the event loop can run
+other tasks.
+"""
 
 from __future__ import annotations
 
@@ -107,7 +115,10 @@ class MetadataImage:
         self.changed = Signal()
         self._history: deque[Change] = deque()
         self._history_start = 0
-        """A broker with this offset needs the whole history, and nothing older."""
+        """The offset just before the oldest retained change.
+
+        A broker with a lower offset needs a snapshot.
+        """
         self._history_bytes = 0
         self._history_bytes_max = history_bytes_max
         self._epoch_starts: deque[tuple[int, int]] = deque(maxlen=EPOCH_STARTS_MAX)
@@ -119,7 +130,7 @@ class MetadataImage:
         self._listeners: list[Callable[[BrokerRegistration], None]] = []
         self._removal_listeners: list[Callable[[int], None]] = []
         self.on_handover: Callable[[int], None] = lambda old_leader_id: None
-        """Called for each broker from which the latest change has taken a partition."""
+        """Called with the id of each broker that has lost a leadership in the latest change."""
 
     def add_broker_listener(self, listener: Callable[[BrokerRegistration], None]) -> None:
         """Call `listener` with every changed registration, once the image contains the whole
@@ -131,8 +142,9 @@ class MetadataImage:
         self._removal_listeners.append(listener)
 
     def receive(self, event: Event) -> None:
-        """Apply an event from the metadata log. A large one takes several turns of the event loop,
-        and later events wait for it."""
+        """Apply an event from the metadata log. A large one takes several iterations of the event
+        loop, and later events wait for it.
+        """
         self._events.append(self.apply(event))
         if len(self._events) == 1:
             self._apply_queued_events()
@@ -147,7 +159,11 @@ class MetadataImage:
         asyncio.get_running_loop().call_soon(self._apply_queued_events)
 
     def apply(self, event: Event) -> Steps[None]:
-        """Apply one event in steps. The image changes within a single step."""
+        """Apply one event in steps.
+
+        The visible state switches to the result within a single step, so readers never see half of
+        a change.
+        """
         brokers: list[BrokerRegistration | BrokerUnregistered] = []
         epochs: list[int] = []
         old_leaders: set[int] = set()
@@ -212,7 +228,8 @@ class MetadataImage:
         """Return whether this metadata was at `offset` in `controller_epoch`, as far as the image
         knows.
 
-        Metadata from a backup soon reaches any offset again, but in a later epoch.
+        Comparing offsets alone is not enough. Metadata that was restored from an old backup soon
+        grows past any offset again, but with different changes and in a later controller epoch.
         """
         later = (start for epoch, start in self._epoch_starts if epoch > controller_epoch)
         return offset <= next(later, self.offset)

@@ -1,4 +1,13 @@
-"""The controller's gRPC service."""
+"""The controller's gRPC service, through which brokers talk to the controllers.
+
+Brokers find the active controller with `Locate`, send commands that change the metadata with
+`Execute`, and receive the metadata over a `Session` stream. The service also creates and runs the
+controller's background tasks.
+
+The *image* is this controller's in-memory copy of the metadata. The *voters* are the controllers of
+the Raft quorum. A *level* is a value of `metadata.version`. The *mover* plans partition
+reassignments (mover/).
+"""
 
 from __future__ import annotations
 
@@ -71,12 +80,14 @@ class ControllerService(control_pb2_grpc.ControlServicer):
     Only the active controller serves requests. The others respond with NOT_CONTROLLER and the id of
     the active one. The controller proposes a command to the metadata log, where it is decided, and
     responds once it is committed. If the caller asks for it, the controller first waits until every
-    live broker has applied the command. This wait is limited: the controller then responds all the
-    same.
+    live broker has applied the command. When this wait times out, the controller responds anyway.
 
-    `crossing` passes the changes of the log's state machine to the event loop.
-    `voters` changes the voters of the quorum. A cluster that this node creates begins with
-    `first_users`. `stored_time` is the last time that the previous process knew."""
+    `crossing` passes the changes of the log's state machine to the event loop. `voters` changes the
+    voters of the quorum. A cluster that this node creates begins with `first_users`. `stored_time`
+    is the last cluster time that the previous process stored (active/timekeeper.py). `dial` tests
+    whether a broker's port refuses connections, and `knock` whether a process responds there
+    (active/fencing.py).
+    """
 
     def __init__(
         self,
@@ -315,7 +326,9 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         if kind == "register_broker":
             check_level(self.image.state, Software.of(request.software))
             self._check_registration(request)
-        self.time.decide()  # this controller may just have become active
+        # Update the cluster's time before it is written into the command, because this controller
+        # may just have become active.
+        self.time.decide()
         add_to_command(command, self._proposer)
         timeout_ms = bounded_timeout(request.timeout_ms)
         async with asyncio.timeout(timeout_ms / 1000):
@@ -361,7 +374,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             update.level for update in command.updates if update.name == METADATA_VERSION_FEATURE
         ]
         if not wanted or not current_level < max(wanted) <= Level.LATEST:
-            return False  # the decision refuses what is out of range
+            return False  # An out-of-range level is rejected when the command is applied.
         sessions = {session.broker_id: session.software for session in self.sessions.all()}
         fault = finalize_fault(
             max(wanted), self._voter_levels(), self.image.state.brokers, sessions
@@ -410,7 +423,8 @@ class ControllerService(control_pb2_grpc.ControlServicer):
 
     # ---- Session
 
-    # A coroutine that writes, not a generator, because it ends at once when the stream is reset.
+    # This is a coroutine that writes to the stream, not an async generator, because a coroutine
+    # ends at once when the stream is reset.
     async def Session(  # type: ignore[override]  # noqa: N802
         self, request_iterator: object, context: SessionContext
     ) -> None:

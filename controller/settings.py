@@ -17,12 +17,16 @@ from storage.process.setting_fields import ANY_ROLE, run_time_setting, setting, 
 _DAY_MS: Final = 24 * 60 * 60 * 1000
 _LEASE_MS: Final = 3_000
 _PING_MS: Final = 750
-"""TCP can repeat a lost packet twice in this time: after 200 ms and after 600 ms."""
+"""The default time-out of a ping.
+
+TCP can retransmit a lost packet twice in this time: after 200 ms and after 600 ms.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class ControllerSettings:
-    """The defaults of new topics, the lease of brokers, and healing.
+    """The defaults of new topics, the session time-out (lease) of brokers, and the automatic
+    replacement of dead brokers' replicas (healing).
 
     All controllers of a cluster should have the same values, except for the node id. A new active
     controller writes the values that affect decisions into the metadata log.
@@ -121,11 +125,12 @@ class ControllerSettings:
     healing_rate: int = run_time_setting(HEALING_RATE, role=ANY_ROLE)
     healing_disk_percent_max: int = run_time_setting(HEALING_DISK_PERCENT)
     healing_round_ms: int = 1_000
-    """The shortest pause between two rounds of the mover."""
+    """The shortest pause between two runs of the planner of reassignments (mover/)."""
 
     @property
     def ping_ms(self) -> int:
-        """The shortest time that a broker is allowed for responding to a ping. An operator who
-        raises the lease wants pauses of that length to be tolerated.
+        """The shortest time that a broker is allowed for responding to a ping. If an operator has
+        raised `broker.session.timeout.ms` above its default, pauses of that length are meant to be
+        tolerated, so pings get the same time-out.
         """
         return self.lease_ms if self.lease_ms > _LEASE_MS else _PING_MS

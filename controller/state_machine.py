@@ -1,10 +1,12 @@
 """Applies the commands of the metadata log, and passes the changes to the event loop.
 
-The quorum applies commands on its own thread, to a state that nothing else uses. The changes are
-sent in order to the event loop, where `MetadataImage` applies them too. Both share the records,
-which are immutable. A command that cannot be read or decided changes nothing and raises nothing.
-There is one exception: if a later release has finalized a level that this release does not support,
-`apply` and `restore` raise ConfigError. The node then stops before it decides anything wrongly.
+A *command* is a request to change the metadata. To *decide* it is to compute its result and the
+records that change the state. The Raft quorum applies committed commands on its own thread, to a
+state that nothing else uses. The changes are sent in order to the event loop, where `MetadataImage`
+applies them too. Both share the records, which are immutable. A command that cannot be read or
+decided changes nothing and raises nothing. There is one exception: if a later release has raised
+`metadata.version` to a level that this release does not support, `apply` and `restore` raise
+ConfigError. The node then stops before it decides anything wrongly.
 """
 
 from __future__ import annotations
@@ -116,15 +118,18 @@ class MetadataStateMachine:
     @no_pauses
     def apply(self, index: int, term: int, command: bytes) -> bytes:
         """Decide `command` and apply its records. Returns the encoded Result."""
-        before, offered = self._link_secrets(), set[str]()
+        old_secrets, command_secrets = self._link_secrets(), set[str]()
         with short_gil_switch_interval():
-            decision = self._decide(index, command, offered)
+            decision = self._decide(index, command, command_secrets)
             for record in decision.records:
                 self._state.replay(record)
-        kept = self._link_secrets()
-        if offered - kept:  # the log also keeps refused commands
+        new_secrets = self._link_secrets()
+        # The command contains a mirror's secret that the state does not keep, for example because
+        # the command was refused. The Raft log stores it anyway, so the log must be purged up to
+        # and including this command.
+        if command_secrets - new_secrets:
             self.purge_index = index
-        elif before - kept:
+        elif old_secrets - new_secrets:
             self.purge_index = index - 1
         self._check_level()
         if decision.records:
@@ -157,7 +162,7 @@ class MetadataStateMachine:
 
     @property
     def level(self) -> int:
-        """The finalized level. Any thread may read it."""
+        """The cluster's `metadata.version`. Any thread may read it."""
         return finalized_level(self._state)
 
     def _check_level(self) -> None:

@@ -7,12 +7,14 @@ from typing import Final
 HALF_LIFE_MS: Final = 15_000
 """The weight of an observed delay halves in this time."""
 DELAY_MARGIN_FACTOR: Final = 6
-"""A peer may be this many times later than usual."""
+"""A time-out is this many times the peer's usual delay."""
 STUCK_MS_MIN: Final = 5_000
 STUCK_MS_MAX: Final = 30_000
 GAP_MS_MAX: Final = 600
-"""At most this much time counts between two observations. In a longer gap, the observer was paused
-too, and probably the whole process or machine.
+"""The most time that one gap between two observations adds to a stall.
+
+If the gap is longer, the observing thread was paused too, and probably the whole process or
+machine.
 """
 
 
@@ -23,8 +25,8 @@ class UsualDelay:
     machine have a long tail, so their mean and variance say little about the next long one. The
     estimate is therefore the second longest recent delay: a single outlier does not count as usual.
 
-    Callers note only delays that ended before they gave up. A longer silence is a failure, and
-    learning from it would slow down the detection of the next one.
+    Callers record only the delays of messages that arrived before their time-out. A longer silence
+    is a failure, and learning from it would slow down the detection of the next one.
     """
 
     __slots__ = ("_longest_ms", "_noted_at_ms", "_second_ms")
@@ -56,7 +58,8 @@ class StallDetector:
     """Measures how long another thread has been at the same step of its work. Pure.
 
     The thread is stuck after STUCK_MS_MIN. If its steps are usually slow, the limit grows up to
-    STUCK_MS_MAX. A disk that needs seconds for every write is therefore not stuck at each of them.
+    STUCK_MS_MAX. A disk that needs seconds for every write is therefore not reported as stuck on
+    every write.
     """
 
     def __init__(self) -> None:
@@ -74,9 +77,8 @@ class StallDetector:
                 limit_ms = self._usual.timeout_ms(now_ms, STUCK_MS_MIN, STUCK_MS_MAX)
                 self.is_stuck = self.is_stuck or self.duration_ms >= limit_ms
         elif self.duration_ms:
-            if (
-                DELAY_MARGIN_FACTOR * self.duration_ms > STUCK_MS_MIN
-            ):  # a shorter step raises no limit
+            # A shorter step could not raise the limit above STUCK_MS_MIN, so it is not recorded.
+            if DELAY_MARGIN_FACTOR * self.duration_ms > STUCK_MS_MIN:
                 self._usual.note(self.duration_ms, now_ms)
             self.duration_ms, self.is_stuck = 0.0, False
         self._step, self._observed_at_ms = step, now_ms

@@ -396,11 +396,13 @@ class ActiveController:
 
     # ---- proposals
 
-    async def _fence_if_refused(self, broker: BrokerRegistration, pauses: tuple[int, ...]) -> None:
-        """Dial the broker after each of the `pauses` (in ms), and fence it as soon as its port
+    async def _fence_if_refused(
+        self, broker: BrokerRegistration, pauses_ms: tuple[int, ...]
+    ) -> None:
+        """Dial the broker after each of the `pauses_ms` (in ms), and fence it as soon as its port
         refuses a connection.
         """
-        for pause_ms in pauses:
+        for pause_ms in pauses_ms:
             await asyncio.sleep(pause_ms / 1000)
             if self._needs_no_dial(broker):
                 return

@@ -76,7 +76,7 @@ class BrokerSession:
         self._owes_response = True
 
     def heard(self, request: pb.SessionRequest, now_ms: int) -> None:
-        """Record what the broker reports in a heartbeat, and wake the stream's writer to respond."""
+        """Record what the broker reports in a heartbeat, and wake the stream's writer."""
         self.heard_ms = now_ms
         self.applied_offset = max(self.applied_offset, request.applied_offset)
         self.known_offset = max(self.known_offset, self.applied_offset, request.handover_offset)

@@ -181,13 +181,13 @@ class VoterCalls:
             *description.voter_set.ids,
             *(observer.node_id for observer in description.observers),
         }
-        behind = {session.broker_id for session in self._sessions.behind(self._image.offset)}
+        lagging_ids = {session.broker_id for session in self._sessions.behind(self._image.offset)}
         return [
             pb.QuorumReplica(
                 node_id=session.broker_id,
                 directory_id=NIL_UUID,
                 log_end_offset=session.applied_offset + 1
-                if session.broker_id in behind
+                if session.broker_id in lagging_ids
                 else description.high_watermark,
                 silent_ms=0,
             )

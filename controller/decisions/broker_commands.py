@@ -174,7 +174,7 @@ def register_broker(
     before = state.brokers.get(command.broker_id)
     if before is not None and before.incarnation_id == command.incarnation_id:
         return Decision(pb.Result(broker_epoch=before.broker_epoch))
-    notes_directories = finalized_level(state) >= Level.DIRECTORY_MARKS
+    tracks_directories = finalized_level(state) >= Level.DIRECTORY_MARKS
     broker = BrokerRegistration(
         command.broker_id,
         position.index,
@@ -186,7 +186,7 @@ def register_broker(
         fenced=True,
         in_controlled_shutdown=False,
         directory_ids=tuple(d.directory_id for d in command.directories),
-        marked_epoch=marked_epoch(command.directories) if notes_directories else 0,
+        marked_epoch=marked_epoch(command.directories) if tracks_directories else 0,
         awaits_fill=before.awaits_fill
         if before
         else finalized_level(state) >= Level.HEALING and bool(state.topics),
@@ -207,7 +207,7 @@ def register_broker(
         # What the previous incarnation reported about its replicas may be wrong for this one.
         unable = UnavailableReplicas.of(partition).without(broker.broker_id)
         noted = partition
-        if notes_directories:
+        if tracks_directories:
             stored = state.directory_of(partition, broker.broker_id)
             noted = with_directories(
                 partition, broker.broker_id, before, command.directories, stored

@@ -1,4 +1,8 @@
-"""The type of a decision, and the functions that all kinds of decisions share."""
+"""The type of a decision, and the functions that all kinds of decisions share.
+
+A *command* is a request in the Raft log. Its *decision* is the result for the caller, and the
+records that change the metadata. Every controller computes the same decision from the same state.
+"""
 
 from __future__ import annotations
 
@@ -73,7 +77,8 @@ _shared_fields_of: Final = attrgetter(
 
 
 class _MemoizedChange:
-    """Decides a change once for all partitions that differ only in identity and epochs.
+    """Computes a change once, and reuses it for all partitions that differ only in topic, index and
+    epochs.
 
     A broker has thousands of partitions, but most are alike. Speed matters, because the quorum's
     thread sends no heartbeat while it elects their leaders.
@@ -117,8 +122,8 @@ def partition_changes(
     those that changed.
 
     `change` must not depend on the identity or the epochs of a partition, because partitions that
-    are alike share one result. If `change` looks up more about a partition, `group_of` must return
-    that information.
+    are alike share one result. If `change` also depends on data outside the `PartitionMetadata`,
+    `group_of` must return that data. Only partitions for which it is equal then share a result.
     """
     change = _MemoizedChange(change) if group_of is None else _memoize_per_group(change, group_of)
     records: list[Record] = []

@@ -1,18 +1,22 @@
 """Decisions about deleting, undeleting and purging topics.
 
-From level 27 on, the cluster remembers a deleted topic. Only this proves to a broker that was away
-that it may remove the topic's folders (SAFETY.md, rule 24).
+From `metadata.version` 27 on, the metadata keeps an entry for each deleted topic. A broker that was
+down during the deletion removes the topic's folders only if it finds this entry (SAFETY.md, rule
+24). In the diagram, *undeletable* means that the deletion can still be undone, and *forgotten* that
+the entry is removed.
 
     exists ──delete──▶ undeletable ──purge──▶ deleted ──▶ forgotten
        ▲                    │                    ▲
        └──────undelete──────┘                    └── delete, if ottla.topic.undelete.ms is 0
 
 An undeletable topic keeps its settings and its partitions, and brokers keep its folders. Its
-partitions do not change, so their ISR and ELR name the replicas that have all committed records.
+partitions do not change, so their ISR and eligible leader replicas (ELR) still list the replicas
+that have all committed records.
 
-The cluster remembers the latest `DELETED_TOPICS_KEPT` deleted topics. It remembers an older one
-while it is undeletable, or while a broker that had a replica is fenced. `DELETED_TOPICS_MAX` bounds
-them all. A broker reports the folders of a forgotten topic as unknown, and leaves them alone.
+The cluster remembers the latest `DELETED_TOPICS_KEPT` deleted topics. The entry of an older topic
+is kept while the topic can be undeleted, or while a broker that had a replica is fenced.
+`DELETED_TOPICS_MAX` is a hard limit that also applies to those entries. A broker reports the
+folders of a forgotten topic as unknown, and leaves them alone.
 """
 
 from __future__ import annotations
@@ -68,7 +72,8 @@ _TIMESTAMP_MAX: Final = 253_402_300_799_000
 
 
 def delete_topics(state: ClusterState, command: pb.DeleteTopics) -> Decision:
-    """Delete topics, and purge deleted ones.
+    """Delete topics. A name of the form NAME/ID refers to an already deleted topic, and purges that
+    topic.
 
     A topic can fail with UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID or POLICY_VIOLATION.
     """
@@ -108,7 +113,7 @@ def check_unprotected(state: ClusterState, name: str) -> None:
 def _deleted_topic(state: ClusterState, text: str) -> DeletedTopic | None:
     """Return the deleted topic that a text of the form NAME/ID names, or None.
 
-    Both parts must match, because rights are checked by the name.
+    Both parts must match, because the ACLs were checked only for the name.
     """
     parsed = parse_deleted_name(text)
     if parsed is None:
@@ -156,7 +161,9 @@ def _deletion_records(
 
 
 def _forget_oldest_records(state: ClusterState, added: int) -> list[Record]:
-    """Return the records that forget the oldest deleted topics, if `added` more exceed a bound."""
+    """Return the records that remove the oldest entries of deleted topics, so that `added` new
+    entries stay within the limits.
+    """
     count = len(state.deleted_topics) + added
     fenced = {broker.broker_id for broker in state.brokers.values() if broker.fenced}
     records: list[Record] = []
@@ -198,10 +205,12 @@ def lost_data_records(state: ClusterState, broker_ids: frozenset[int]) -> Iterat
 
 
 def note_missed_markers(state: ClusterState, command: pb.NoteMissedMarkers) -> Decision:
-    """Remember how transactions ended that may be open in the logs of deleted topics.
+    """Store the commit and abort markers that could not be written because their topic was deleted.
+    If the topic is undeleted, the partition's leader writes them.
 
-    The first marker of a producer counts: its later transactions went to another topic of that
-    name. Beyond MISSED_MARKERS_MAX, a transaction hangs after the undeletion.
+    Only the first marker of a producer is stored for a partition: the producer's later transactions
+    went to another topic of the same name. Markers beyond MISSED_MARKERS_MAX are dropped, and their
+    transactions stay open after an undeletion.
     """
     new: dict[tuple[Uuid, int, tuple[int, int]], Record] = {}
     for marker in map(missed_marker_from_message, command.markers):
@@ -244,7 +253,8 @@ def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
         *partition_records(topic_id, partitions),
     ]
     if name != deleted.name and topic_id in state.mirrored_topics:
-        # A link finds the source by the name, and would append another topic's records.
+        # A mirror link finds a topic's source by name. Under the new name, it would append the
+        # records of a different source topic, so stop mirroring this topic.
         records.append(MirroredTopicRemoved(topic_id))
     return Decision(
         _undeletion_result(command, partitions), [] if command.validate_only else records
@@ -280,8 +290,8 @@ def _with_elected_leaders(
     partitions: Sequence[PartitionMetadata],
     undeletion: Undeletion,
 ) -> Iterator[PartitionMetadata]:
-    """Yield the partitions with leaders among the brokers that are live now. No election is
-    unclean, whatever the topic allows: the undeletion itself never shortens a log.
+    """Yield the partitions with leaders among the brokers that are live now. Unclean elections are
+    not used, even if the topic allows them, so that an undeletion never truncates a log.
     """
     default = state.min_insync_replicas(name)
     rules = replace(

@@ -1,8 +1,8 @@
 """Decisions about the log directories of replicas (KIP-858). Pure.
 
-The controller plans the directory of a replica that a move adds. The broker reports where each log
-really is, also an empty one (broker/control/directory_reports.py). A broker with one directory
-reports nothing, since its registration names that directory.
+When a reassignment adds a replica, the controller chooses a log directory for it. The broker
+reports where each log really is, also an empty one (broker/control/directory_reports.py). A broker
+with one directory reports nothing, since its registration names that directory.
 """
 
 from __future__ import annotations
@@ -19,8 +19,10 @@ from ottla.core.levels import Level
 
 
 def report_directories(state: ClusterState, command: pb.ReportDirectories) -> Decision:
-    """Store the directories of a broker's logs. A change that a later change has superseded is
-    ignored.
+    """Store the log directories that a broker reports for its replicas.
+
+    Each entry contains the directory that the broker expects to be stored. If another directory is
+    stored, the entry is outdated and is ignored.
     """
     if fault := level_fault(state, Level.DIRECTORIES, "a report of directories needs"):
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
@@ -45,9 +47,9 @@ def planned_directories(
     after: PartitionMetadata,
     planned: Iterable[pb.PlannedDirectory],
 ) -> list[ReplicaDirectory]:
-    """Return the records for the replicas that a change adds.
+    """Return the records that store the planned log directories of the replicas that `after` adds.
 
-    They follow the partition's record.
+    They must be applied after the partition's own record.
     """
     if finalized_level(state) < Level.DIRECTORIES:
         return []

@@ -101,7 +101,9 @@ def _elect_on_request(
             rules = replace(rules, unclean_allowed=True)
         after = elect(before, electorate, rules)
         if after.leader_id is None and rules.loss_accepted and _all_are_damaged(before, electorate):
-            # The broker of the new leader sets its log aside and begins an empty one.
+            # All candidates have damaged logs, and the operator accepts the loss. Treat the first
+            # candidate as available: its broker renames the damaged log out of use and begins an
+            # empty one.
             unable = UnavailableReplicas.of(before).without(before.last_known_elr[0])
             after = elect(before, electorate, rules, unable=unable)
         if after.leader_id is None:

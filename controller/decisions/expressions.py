@@ -37,7 +37,7 @@ def compile_expression(text: str) -> Any:
 
 
 class ClientMatch:
-    """Decides which clients a subscription applies to."""
+    """Tests whether a subscription to client metrics (KIP-714) applies to a client."""
 
     def __init__(self, value: str) -> None:
         """Parse the value of the setting `match`.
@@ -55,7 +55,11 @@ class ClientMatch:
                 ) from None
 
     def holds(self, client: Mapping[str, str]) -> bool:
-        """Return whether each expression matches the client's whole value for its selector."""
+        """Return whether the subscription applies to a client.
+
+        `client` maps selectors, such as `client_id`, to the client's values. Each expression must
+        match the whole value of its selector.
+        """
         return all(
             pattern.fullmatch(client.get(selector, ""))
             for selector, pattern in self._patterns.items()

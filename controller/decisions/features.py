@@ -1,7 +1,8 @@
 """The features of the cluster, and decisions about their levels (KIP-584, KIP-1022).
 
-Clients use the *finalized* level of a feature. Level 0 means that the feature is off. The levels of
-metadata.version decide how the cluster works (rules.py).
+A *level* is a version number of a feature. The *finalized* level is the one in effect for the whole
+cluster, and clients use it. Level 0 means that the feature is off. The levels of metadata.version
+decide how the cluster works (metadata/rules.py).
 """
 
 from __future__ import annotations
@@ -37,8 +38,8 @@ class Feature:
 
 
 FEATURES: Final[Mapping[str, Feature]] = {
-    # From 3.3-IV3, the first of clusters without ZooKeeper, to 4.4-IV0. It tells clients that
-    # KIP-896 and later protocol rules apply.
+    # The range begins at Kafka's 3.3-IV3, the first version for clusters without ZooKeeper, and
+    # ends at 4.4-IV0. The level tells clients that KIP-896 and later protocol rules apply.
     METADATA_VERSION_FEATURE: Feature(LEVEL_MIN, Level.LATEST, Level.FIRST),
     # 1: groups of the consumer protocol (KIP-848).
     "group.version": Feature(0, 1, 1, fixed=True),
@@ -51,15 +52,20 @@ IMPLIED_LEVELS: Final[Mapping[str, int]] = {
     "kraft.version": 1,  # voters are added and removed by command (KIP-853)
     "eligible.leader.replicas.version": 1,  # KIP-966
 }
-"""Levels that every release has. `kafka-features upgrade --release-version` also sends them.
-Commands leave them out, because the first release would reject a command that names them."""
+"""Features whose level is the same in every release.
+
+`kafka-features upgrade --release-version` sends them along with the others. They are removed before
+the command is proposed, because the first release would reject a command that contains them.
+"""
 
 DEPENDENT_FEATURES: Final[Mapping[str, int]] = {
     "share.version": 2,  # 1: share groups (KIP-932); 2: dead letter topics (KIP-1191)
     "streams.version": 1,  # streams groups (KIP-1071)
 }
-"""Features that have these levels from metadata.version 26 on, and level 0 below it. No command or
-record names them, so the first release never has to decide about them."""
+"""Features that have these levels from metadata.version 26 on, and level 0 below it. Their levels
+are derived and never stored, so a controller of the first release never encounters them in a
+command or record.
+"""
 
 
 def dependent_levels(changed: Mapping[str, int]) -> dict[str, int]:
@@ -90,7 +96,8 @@ def update_features(state: ClusterState, command: pb.UpdateFeatures) -> Decision
             and wanted.level > Level.LATEST
             and not command.validate_only
         ):
-            # A later release has finalized its level: this node stops here (state_machine.py).
+            # A newer release has raised `metadata.version` beyond what this release supports.
+            # Return the record, so that state_machine.py sees the level and stops this node.
             return Decision(pb.Result(), [FeatureChanged(wanted.name, wanted.level)])
     names = [wanted.name for wanted in command.updates]
     if len(set(names)) != len(names):
@@ -110,8 +117,9 @@ def update_features(state: ClusterState, command: pb.UpdateFeatures) -> Decision
 
 
 def _complete_waiting_moves(state: ClusterState) -> list[Record]:
-    """End the moves that wait only for a replica that stays. From level 30 on, moves do not wait
-    for such replicas.
+    """Complete the reassignments that wait only because a replica which is neither added nor
+    removed is out of sync. From `metadata.version` 30 on, reassignments do not wait for such
+    replicas.
     """
     electorate = ElectionBrokers.of(state)
 

@@ -1,4 +1,11 @@
-"""Decides the command `PursueGoals`, which creates and ends goals, and begins their moves. Pure."""
+"""Decides the command `PursueGoals`, which creates and ends goals, and begins their moves. Pure.
+
+A *goal* is a stored target for the placement of replicas, such as "broker 3 has no replicas"
+(metadata/goals.py). Operators set goals, and so does *healing*, the automatic replacement of a dead
+broker's replicas. A *move* is a reassignment of one partition. A *drain* moves all replicas off a
+broker, and a *fill* moves a fair share of replicas onto one. The planner in mover/ builds the
+command.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +52,8 @@ def pursue_goals(state: ClusterState, command: pb.PursueGoals) -> Decision:
 def unfinished_partitions(state: ClusterState, goal: Goal) -> list[PartitionMetadata]:
     """Return the partitions that prevent a goal from being reached.
 
-    Only the planner knows which further partitions a fill or a rebalance must move.
+    For a fill or a rebalance, these are only the partitions that are being moved. Whether more must
+    be moved is known only to the planner.
     """
     if goal.topic_id is not None:
         return [
@@ -71,7 +79,8 @@ def unfinished_partitions(state: ClusterState, goal: Goal) -> list[PartitionMeta
 def _goal_records(state: ClusterState, goal: Goal) -> Iterable[Record]:
     """Return the records of the goal and of its effects on its broker.
 
-    Returns no records if the metadata contradicts the change.
+    Returns no records if the goal's topic does not exist, or if the goal is reported as reached but
+    the current metadata shows that it is not.
     """
     if goal.topic_id is not None and goal.topic_id not in state.topics:
         return ()
@@ -95,6 +104,11 @@ def _goal_records(state: ClusterState, goal: Goal) -> Iterable[Record]:
 
 
 def _begin_moves(state: ClusterState, command: pb.PursueGoals) -> Decision:
+    """Start the planned reassignments.
+
+    A move is skipped if its partition has changed since it was planned, if it adds a broker that
+    may not receive replicas, or if it belongs to healing and healing is paused.
+    """
     result = pb.Result()
     electorate, drained, paused = (
         ElectionBrokers.of(state),

@@ -1,12 +1,18 @@
-"""Decisions about mirror links. They need level 28, and raise UNSUPPORTED_VERSION below it.
+"""Decisions about mirror links. They raise UNSUPPORTED_VERSION below `metadata.version` 28.
+
+A *mirror link* copies topics from another cluster, the *source*. The copies are read-only. To
+*promote* a topic is to stop copying and open it for writes. To *adopt* an existing topic is to make
+it a read-only copy. The states of a topic are:
 
     (none) ──create──▶ mirroring, stopped, promoting ──promote──▶ promoted ──delete link──▶ ordinary
                           ▲       (read-only)                        │                        │
                           └────────────────────adopt─────────────────┴────────────────────────┘
 
-Brokers decide when a state changes (broker/mirror/). A change compares the revision, and succeeds
-without a record if the stored value equals the wanted one. Promotion and adoption raise the leader
-epochs, so that no leader epoch has both copied batches and those of clients.
+Brokers decide when a state changes (broker/mirror/). Each link and mirrored topic has a *revision*,
+the log index of its last change. A change must carry the current revision, or it fails. If the
+stored value already equals the requested one, the change succeeds without writing a record, so it
+can be retried. Promotion and adoption raise the leader epochs, so that no leader epoch contains
+both copied batches and batches that clients produced.
 """
 
 from __future__ import annotations
@@ -53,7 +59,7 @@ from ottla.core.levels import Level
 
 LINKS_MAX: Final = 32
 RECORD_BYTES_MAX: Final = 512 << 10
-"""The largest size of a link or a mirrored topic, including its notes."""
+"""The largest encoded size of a link or a mirrored topic, including its `notes` field."""
 COMMAND_BYTES_MAX: Final = 8 << 20
 _RETAIN_ALL_CONFIGS: Final = {
     **dict.fromkeys(("retention.ms", "retention.bytes"), "-1"),
@@ -188,8 +194,8 @@ def _topic_change_records(
 def delete_link(state: ClusterState, command: pb.DeleteMirrorLink) -> Decision:
     """Delete a mirror link.
 
-    Raises POLICY_VIOLATION while the link has a read-only topic, because only a promotion ends open
-    transactions.
+    Raises POLICY_VIOLATION while the link has a read-only topic, because that topic may contain
+    open transactions copied from the source, which only a promotion ends.
     """
     check_level(state)
     name = link_named(state, command.name).name
@@ -212,7 +218,8 @@ def create_mirrored_topics(
 ) -> Decision:
     """Create topics that are read-only from the start. Each has a result, as in `create_topics`.
 
-    A topic that replaces another is alone in its command. If it is refused, the old topic stays.
+    A command that replaces an existing topic of the same name must create exactly one topic. If the
+    creation fails, the existing topic is kept.
     """
     check_level(state)
     if link_named(state, command.link).is_promoted:
@@ -259,7 +266,10 @@ def create_mirrored_topics(
 def _replaced_topic_records(
     state: ClusterState, command: pb.CreateMirroredTopics
 ) -> Iterator[Record]:
-    """Free the name of the replaced topic. The caller replays each record before the next."""
+    """Yield the records that free the name of the replaced topic: they delete the topic, or rename
+    it to `command.aside_name`. The caller must apply each record to `state` before it requests the
+    next.
+    """
     name, topic_id = command.creation.topics[0].name, command.replaced_topic_id
     if state.topic_ids.get(name) != topic_id:
         raise _concurrent_change_error(f"topic '{shown(name)}'")
@@ -275,7 +285,9 @@ def _replaced_topic_records(
         timestamp_ms=command.timestamp_ms,
         undelete_ms=1 if command.aside_name else command.deletion.undelete_ms,
     )
-    if command.aside_name:  # a protected topic may get another name
+    # A rename is a deletion followed by an undeletion, so lift the protection against deletion for
+    # this step.
+    if command.aside_name:
         yield ConfigsChanged(TOPIC, name, {**configs, DELETION_PROTECTION: "false"})
     deleted = delete_topics(state, deletion)
     if code := deleted.result.topics[0].error_code:

@@ -1,4 +1,9 @@
-"""Decisions about single partitions: ISR changes, ends of logs, replicas that cannot serve."""
+"""Decisions about single partitions: ISR changes, ends of logs, replicas that cannot serve.
+
+Brokers send these commands. An *eligible leader replica* (ELR, KIP-966) has left the ISR but still
+has all committed records. If a partition has neither an ISR nor an ELR, its candidates report where
+their logs end, and the longest log wins (partitions/elections.py).
+"""
 
 from __future__ import annotations
 
@@ -31,9 +36,9 @@ from ottla.core.levels import Level
 def alter_partitions(state: ClusterState, command: pb.AlterPartitions) -> Decision:
     """Change ISRs as their leader proposes, with a result for each partition (SAFETY.md, rule 5).
 
-    A leader that its followers do not reach resigns by proposing one of them as the whole ISR. From
-    level 31 on, that may be an eligible leader replica. A leader with a slow disk proposes all
-    other members.
+    A leader resigns by proposing an ISR without itself. If its followers cannot reach it, it
+    proposes one follower as the whole ISR. From `metadata.version` 31 on, that follower may be an
+    eligible leader replica. If the leader's disk is slow, it proposes all other members of the ISR.
 
     A partition can fail with UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION, FENCED_LEADER_EPOCH,
     INVALID_UPDATE_VERSION (the partition has changed since), INELIGIBLE_REPLICA or INVALID_REQUEST.
@@ -107,14 +112,17 @@ def _alter_partition(
         return _apply_resignation(partition, members, electorate, rules)
     after = maybe_complete_reassignment(with_isr(partition, members, rules), electorate, rules)
     if after.leader_id in after.full_replicas or after.leader_id in electorate.demoted:
-        # The leader is full or demoted. If a better member has just joined the ISR, it leads.
+        # The leader's disk is full, or an operator has demoted its broker. If a better candidate
+        # has just joined the ISR, elect that candidate.
         after = elect(after, electorate, rules)
     return bump_epochs(partition, after)
 
 
 def _is_resignation(state: ClusterState, partition: PartitionMetadata, members: list[int]) -> bool:
-    """Return whether an ISR without the leader names its successors: other members of the ISR, or a
-    single eligible leader replica. Each of them has all committed records.
+    """Return whether a proposed ISR without the leader is a valid resignation.
+
+    It must consist of other members of the ISR, or of a single eligible leader replica. Each of
+    them has all committed records.
     """
     if (
         finalized_level(state) >= Level.SUCCESSORS
@@ -137,9 +145,9 @@ def _apply_resignation(
 ) -> PartitionMetadata:
     """Return the partition with `members` as its ISR, and one of them as its leader.
 
-    A single successor may be dead and not yet fenced, so the former leader must stay eligible.
-    Raises INELIGIBLE_REPLICA if it would not, because min.insync.replicas was lowered to 1
-    meanwhile.
+    A single successor may be dead and not yet fenced, so the former leader must stay eligible. The
+    former leader stays eligible only if an ISR of one is below min.insync.replicas. Raises
+    INELIGIBLE_REPLICA if that setting was lowered to 1 meanwhile.
     """
     if len(members) == 1 and partition.required_in_sync(rules.min_insync_replicas) <= 1:
         raise ProtocolError(ErrorCode.INELIGIBLE_REPLICA, "the leader needs no follower to commit")
@@ -173,8 +181,10 @@ def _check_eligible(
 
 
 def report_log_ends(state: ClusterState, command: pb.ReportLogEnds) -> Decision:
-    """Store where the logs of a broker end, for partitions that nobody may lead. The last missing
-    report of a partition decides its election (SAFETY.md, rule 2)."""
+    """Store where a broker's logs end, for partitions that have neither in-sync nor eligible
+    replicas. When the last awaited report of a partition arrives, the replica with the longest log
+    is elected (SAFETY.md, rule 2).
+    """
     broker = current_registration(state, command.broker_id, command.broker_epoch)
     electorate = ElectionBrokers.of(state)
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
@@ -204,8 +214,9 @@ def report_log_ends(state: ClusterState, command: pb.ReportLogEnds) -> Decision:
 
 
 def report_replicas(state: ClusterState, command: pb.ReportReplicas) -> Decision:
-    """Store which replicas a broker can serve (SAFETY.md, rule 9), and which folders it has set
-    aside (rule 60). A repeated report changes nothing.
+    """Store which replicas a broker can serve (SAFETY.md, rule 9), and which log folders it has
+    renamed out of use although they contain committed records (rule 60). A repeated report changes
+    nothing.
 
     OFFLINE and DAMAGED remove the replica from ISR and ELR, because nobody knows what is left of
     data that cannot be read. If the report names a partition twice, the first state counts.

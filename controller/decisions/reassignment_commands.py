@@ -11,8 +11,9 @@ that ends it. It therefore continues under every controller, whichever nodes fai
 The reassignment ends when the added replicas are in sync (elections.py) and the others are removed
 (removal_commands.py). A second reassignment replaces the first. Its target is compared with the
 replicas that the partition had before the first one. Replicas that only the first one added are
-*abandoned*: they stop copying, and leave after a verification, or at once below level 29. To cancel
-a reassignment is to reassign the partition to its original replicas.
+*abandoned*: they stop copying. They are removed once a remaining replica has verified that it has
+all their committed records, or at once below `metadata.version` 29. To cancel a reassignment is to
+reassign the partition to its original replicas.
 """
 
 from __future__ import annotations
@@ -102,7 +103,8 @@ def _withdrawn_goals(
 ) -> list[Goal]:
     """Withdraw and return the operators' goals that would undo a reassignment.
 
-    An explicit reassignment takes precedence over a goal.
+    A goal is a stored target for the placement of replicas, such as draining a broker
+    (metadata/goals.py). An explicit reassignment takes precedence over a goal.
     """
     withdrawn = []
     for goal in state.active_goals():
@@ -138,7 +140,8 @@ def _emptied_brokers(
 ) -> list[BrokerRegistration]:
     """Return the brokers whose last replicas the command removes, with `awaits_fill` cleared.
 
-    Healing must not fill a broker that a user has emptied, with whichever tool.
+    Automatic healing moves replicas onto brokers that have `awaits_fill` set. It must not do that
+    to a broker that a user has deliberately emptied, whichever tool the user chose.
     """
     emptied = {
         broker_id
@@ -216,8 +219,10 @@ def with_reassignment(
     reason: MoveReason,
     rate: int | None,
 ) -> PartitionMetadata:
-    """Return the partition with a new target. Raises INVALID_REPLICA_ASSIGNMENT if only replicas
-    that would be abandoned may have all committed records.
+    """Return the partition with a reassignment to `target`.
+
+    Raises INVALID_REPLICA_ASSIGNMENT if the new target drops replicas that an earlier reassignment
+    added, and only those replicas may have all committed records.
     """
     original = before.original_replicas
     adding = tuple(r for r in target if r not in original)

@@ -1,23 +1,27 @@
 """Removes a replica only once another is proven to have its records (SAFETY.md, rule 50). Pure.
 
-From level 29 on, only the commands of this module remove a replica. A reassignment, a cancellation
-or a goal merely lists it in `removing_replicas`. It is then *leaving*:
+From `metadata.version` 29 on, only the commands of this module remove a replica. A reassignment, a
+cancellation or a goal such as a drain merely lists the replica in `removing_replicas`. The replica
+becomes *leaving*, which means ready for removal, at a time that depends on its kind:
 
     a replica that the partition had before    one for each added replica that is in sync
     the surplus of a lower replication factor  together and last, if enough replicas stay in sync
     a replica that a cancelled move has added  at once, if enough replicas stay in sync
 
 An added replica that has replaced an old one counts as an original replica. The number of original
-replicas therefore changes only when a move ends, and a cancellation restores it. At level 29, old
-replicas leave once all target replicas are in sync, and cancelled ones at once.
+replicas therefore changes only when a reassignment (a *move*) ends, and a cancellation returns to
+that number. At `metadata.version` 29, the rules are simpler: old replicas leave once all target
+replicas are in sync, and the replicas of a cancelled move leave at once.
 
 One remaining in-sync replica is the *verifier*. It reads its log from the disk, repairs it from all
-other replicas, and syncs it (broker/repair/verifier.py). It then releases the leaving replicas that
-can have no committed record which it lacks. Proof and removal are one command, which names the
-partition epoch. So no proof is stored, and none outlasts a change of the partition.
+other replicas, and syncs it (broker/repair/verifier.py). This check is the *proof*. The verifier
+then sends a command that *releases* (removes) each leaving replica whose committed records it is
+sure to have. The command contains the partition epoch, so it is ignored if the partition has
+changed since the proof. Proofs are never stored.
 
-No verifier can release an unmatched replica: its committed records may belong to another history.
-Such a replica leaves once it has been in sync, or when an operator gives it up.
+An *unmatched* replica has not been in sync since an election that may have lost records. It may
+hold committed records that the current leader never had, so no verifier can release it. It is
+removed once it has been in sync again, or when an operator accepts the loss (*gives it up*).
 """
 
 from __future__ import annotations
@@ -79,7 +83,9 @@ def _replaced_by_added(state: ClusterState, partition: PartitionMetadata) -> tup
 
 
 def _surplus_replicas(partition: PartitionMetadata, min_insync_replicas: int) -> tuple[int, ...]:
-    """Return the old replicas that nothing replaces, unless they keep the ISR at its minimum."""
+    """Return the old replicas that are removed without a replacement, because the replication
+    factor is lowered. Returns none while too few target replicas are in sync.
+    """
     target, surplus = partition.target_replicas, partition.replaced_replicas
     in_sync_count = sum(r in partition.isr for r in target)
     shrinks_isr = any(r in partition.isr for r in surplus)
@@ -90,8 +96,9 @@ def _surplus_replicas(partition: PartitionMetadata, min_insync_replicas: int) ->
 def _removable_abandoned_replicas(
     partition: PartitionMetadata, old: Sequence[int], min_insync_replicas: int
 ) -> tuple[int, ...]:
-    """Return the abandoned replicas, except those that keep the ISR at its minimum once `old` has
-    left.
+    """Return the replicas that a cancelled move added and that can be removed.
+
+    In-sync ones are kept if the ISR needs them to stay at its minimum size after `old` has left.
     """
     staying = [r for r in partition.isr if r not in old]
     spare_count = max(0, len(staying) - partition.required_in_sync(min_insync_replicas))
@@ -122,7 +129,10 @@ def verifier_of(state: ClusterState, partition: PartitionMetadata) -> int | None
 
 
 def release_replicas(state: ClusterState, command: pb.ReleaseReplicas) -> Decision:
-    """Remove the replicas that their verifier does not need. The result names the partitions."""
+    """Remove the leaving replicas whose records the sender has verified that it has.
+
+    The result lists the partitions that changed.
+    """
     current_registration(state, command.broker_id, command.broker_epoch)
 
     def permitted(state: ClusterState, partition: PartitionMetadata) -> tuple[int, ...]:
@@ -175,7 +185,8 @@ def _without_replicas(
 ) -> PartitionMetadata:
     """Return the partition without the removed replicas.
 
-    A proof covers one added replica, so only the first old replica leaves in exchange for it.
+    If the verifier is an added replica, its proof covers only itself. So only the first old replica
+    is removed, and the verifier takes its place among the original replicas.
     """
     old = [r for r in removed if r in before.replaced_replicas]
     adding, order = before.adding_replicas, before.original_order
@@ -201,8 +212,8 @@ def _without_replicas(
 
 
 def may_have_only_copy(state: ClusterState, partition: PartitionMetadata, broker_id: int) -> bool:
-    """Return whether the metadata shows that the partition may lose records with this stopped
-    broker.
+    """Return whether this stopped broker may have the only copy of some of the partition's
+    committed records, according to the metadata.
     """
     if partition.leader_id is not None:
         return broker_id in leaving_replicas(state, partition)

@@ -1,9 +1,11 @@
 """The folders that brokers have set aside with committed records (SAFETY.md, rule 60). Pure.
 
-After an unclean election, a replica renames its log and copies the leader's. A move may then remove
-the copy, while the folder has the only copy of some records. From level 30 on, a broker's
-registration therefore lists such folders, also while the broker is stopped. The broker is not empty
-until an operator has deleted each of them, or has given it up.
+After an unclean election, a replica may have committed records that the new leader lacks. Its
+broker then renames the log's folder (*sets it aside*) and copies the leader's log. A reassignment
+may later remove that replica. The broker would look empty, although the renamed folder has the only
+copy of some records. From `metadata.version` 30 on, a broker's registration therefore lists such
+folders, also while the broker is stopped. The broker is not empty until an operator has deleted
+each of them, or has accepted its loss (*given it up*).
 """
 
 from __future__ import annotations
@@ -42,7 +44,10 @@ def with_reported_folders(
 
 
 def give_up_folders(state: ClusterState, command: pb.GiveUpFolders) -> Decision:
-    """Store an operator's consent for exactly these folders. They stay on their disks."""
+    """Record that an operator accepts the loss of exactly these folders.
+
+    The folders are not deleted from their disks.
+    """
     broker = state.brokers.get(command.broker_id)
     if broker is None:
         return Decision(pb.Result())

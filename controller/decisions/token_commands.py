@@ -1,7 +1,8 @@
 """Decisions about delegation tokens, as in Kafka's DelegationTokenControlManager (KIP-48, KIP-373).
 
-A broker finds the token that belongs to an HMAC, and checks the rights of its client. The decision
-checks only what may have changed since then. Time comes from the active controller, in the command.
+Before it sends a command, the broker looks up the token by the HMAC in the client's request, and
+authorizes the client. The decision checks only what may have changed since then. The active
+controller writes the current time into the command, so that all controllers decide alike.
 """
 
 from __future__ import annotations
@@ -88,8 +89,9 @@ def expire_delegation_token(state: ClusterState, command: pb.ExpireDelegationTok
     """Set a token's expiry time, or remove the token. Raises the errors of
     `renew_delegation_token`.
 
-    The broker knew the token, so a missing token was removed a moment ago, perhaps by an earlier
-    attempt of the same request. To remove it again is a success.
+    A negative `period_ms` removes the token. The broker found the token before it sent the command,
+    so a missing token was removed a moment ago, perhaps by an earlier attempt of the same request.
+    To remove it again is a success.
     """
     check_access_level(state)
     now_ms = command.times.timestamp_ms

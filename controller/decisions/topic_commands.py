@@ -1,6 +1,7 @@
 """Decisions about topics: creating them and adding partitions.
 
-Messages with a capital letter begin with Kafka's words, because programs match them.
+Error messages that begin with a capital letter copy Kafka's wording, because client programs match
+on that text.
 """
 
 from __future__ import annotations
@@ -107,12 +108,13 @@ def create_topics(state: ClusterState, command: pb.CreateTopics) -> Decision:
 def first_leader_epochs(
     state: ClusterState, undeleted: DeletedTopic | None = None
 ) -> dict[str, int]:
-    """Return the leader epoch with which new partitions begin, by topic name. Epoch 0 is left out.
+    """Return the leader epoch with which new partitions begin, by topic name. Names that begin at
+    epoch 0 are omitted.
 
-    From level 29, they begin above the epochs of every other deleted topic of the same name.
-    librdkafka ignores a leader whose epoch is below the one that it has seen, even if the topic id
-    differs (its issue 4898). An equal epoch would make Java's consumer mistake the new log for the
-    old one, and skip its records.
+    From `metadata.version` 29 on, the partitions begin above the epochs of every other deleted
+    topic of the same name. librdkafka ignores a leader whose epoch is below the one that it has
+    seen, even if the topic id differs (its issue 4898). An equal epoch would make Java's consumer
+    mistake the new log for the old one, and skip its records.
     """
     epochs: dict[str, int] = {}
     for topic in (
@@ -221,7 +223,9 @@ def _new_topic_assignment(
         and is_internal_topic(state, wanted.name)
         and finalized_level(state) >= Level.EVEN_PLACEMENT
     ):
-        # Otherwise a broker that is absent at the first use would never become a coordinator.
+        # Some replicas are on brokers that are down or full. Spread the preferred leaders over
+        # those brokers too. Otherwise a broker that is down when the internal topic is created
+        # would never become a coordinator.
         layout = with_even_first_replicas(layout)
     return _Assignment(layout)
 
@@ -249,8 +253,9 @@ def _place_partitions(
 ) -> list[tuple[int, ...]]:
     """Return the replicas of `count` new partitions.
 
-    Cordoned brokers receive no replicas, and drained brokers only if there are too few others. Full
-    brokers count as fenced, unless all live brokers are full.
+    Cordoned brokers (all their log directories are in `cordoned.log.dirs`) receive no replicas.
+    Brokers that an operator has drained receive replicas only if there are too few others. Brokers
+    with full disks are treated like fenced ones, unless all live brokers are full.
     """
     brokers = [UsableBroker(b.broker_id, b.rack, b.active) for b in state.brokers.values()]
     if cordoned := cordoned_brokers(state):

@@ -1,9 +1,13 @@
-"""Decides which nodes support a level of metadata.version (rules.py).
+"""Checks which nodes support a *level*, which is a value of `metadata.version`.
+
+The *finalized* level is the one that the cluster uses (metadata/rules.py). Voters are the
+controllers of the Raft quorum.
 
 A node reports its version and the range of levels that it supports when it registers, when it opens
 its session, and in the handshake between voters. The first release reports nothing, which means
-level 25. All checks here happen before a command is proposed, or outside the log, because voters of
-two releases must decide a committed command in the same way.
+level 25. All checks here happen before a command is proposed, and never while a committed command
+is applied. Their results depend on the node, whereas controllers of two releases must compute the
+same result for a committed command.
 """
 
 from __future__ import annotations
@@ -74,27 +78,27 @@ def finalize_fault(
     supports, or None for a voter that has not called this controller. `brokers` contains all
     registered brokers. The running brokers have an entry in `sessions`.
     """
-    behind = {
+    outdated = {
         node: level_max
         for node, level_max in voters.items()
         if level_max is not None and level_max < level
     }
-    behind |= {
+    outdated |= {
         node: software.level_max
         for node, software in sessions.items()
         if software.level_max < level
     }
-    silent = {node for node, level_max in voters.items() if level_max is None}
-    silent |= {node for node in brokers if node not in sessions}
+    absent = {node for node, level_max in voters.items() if level_max is None}
+    absent |= {node for node in brokers if node not in sessions}
     faults = []
-    if behind:
+    if outdated:
         faults.append(
-            f"nodes {format_ids(sorted(behind))} run a release that supports levels up to "
-            f"{min(behind.values())}: upgrade them"
+            f"nodes {format_ids(sorted(outdated))} run a release that supports levels up to "
+            f"{min(outdated.values())}: upgrade them"
         )
-    if silent - behind.keys():
+    if absent - outdated.keys():
         faults.append(
-            f"nodes {format_ids(sorted(silent - behind.keys()))} are stopped or out of reach: "
+            f"nodes {format_ids(sorted(absent - outdated.keys()))} are stopped or out of reach: "
             "start them with this release, or remove those that are gone for good with 'ottla "
             "broker unregister' and 'ottla quorum remove-voter'"
         )

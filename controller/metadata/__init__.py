@@ -1,1 +1,3 @@
-"""The cluster's metadata: its state, its records, their encoding and their levels."""
+"""The cluster's metadata: its state, its records, their encoding, and the rules of each
+`metadata.version`.
+"""

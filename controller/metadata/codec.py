@@ -1,7 +1,7 @@
 """Converts records and snapshots to and from protobuf (proto/metadata.proto).
 
 A snapshot is one `Snapshot` message. A snapshot of a newer release raises NewerFormat. Unknown
-kinds of records raise DecodeError, because an incomplete image is worse than none.
+kinds of records raise DecodeError, because skipping them would leave the node with wrong metadata.
 """
 
 from __future__ import annotations
@@ -94,7 +94,11 @@ def partition_message(partition: PartitionMetadata, *, with_topic: bool) -> pb.P
 
 
 def _fill_partition(message: pb.PartitionRecord, partition: PartitionMetadata) -> None:
-    """Set all fields but the topic id. Touching an empty list costs as much as filling one."""
+    """Set all fields but the topic id.
+
+    Rarely used lists are skipped if they are empty, because accessing a repeated protobuf field
+    costs as much as filling it.
+    """
     message.index = partition.index
     message.replicas.extend(partition.replicas)
     message.isr.extend(partition.isr)
@@ -149,7 +153,8 @@ def partition_from_message(
 
     If `topic_id` is given, it replaces the message's topic id.
     """
-    # Slices are faster: each iteration over a repeated field ends with a formatted IndexError.
+    # Slicing is faster than iterating: protobuf ends each iteration over a repeated field by
+    # building an IndexError.
     return PartitionMetadata(
         message.topic_id if topic_id is None else topic_id,
         message.index,

@@ -1,8 +1,10 @@
-"""Goals: metadata records that say where replicas should be. They need level 29.
+"""Goals: metadata records that say where replicas should be. They need `metadata.version` 29.
 
-An operator or self-healing sets a goal, and the active controller turns it into moves (mover/). A
-broker, a topic and the whole cluster each have at most one goal of an operator: a new one replaces
-it. A goal that has ended stays until then, so that a waiting command can read how it ended.
+A goal is set by an operator, or by *healing*, the automatic replacement of a dead broker's
+replicas. The active controller turns the goal into partition reassignments, called *moves*
+(mover/). A broker, a topic and the whole cluster each have at most one goal of an operator: a new
+one replaces it. A goal that has ended stays in the metadata until it is replaced, so that a CLI
+command which waits for the goal can read how it ended.
 """
 
 from __future__ import annotations

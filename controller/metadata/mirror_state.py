@@ -1,4 +1,9 @@
-"""The records of mirror links and mirrored topics (mirror_commands.py). From level 28 on."""
+"""The metadata records of mirror links and mirrored topics. They need `metadata.version` 28.
+
+A *mirror link* copies topics from another cluster, the *source*. The copies are read-only until
+they are *promoted*, which stops the copying and opens them for writes. decisions/mirror_commands.py
+changes these records.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +19,8 @@ from ottla.core.identifiers import Uuid
 
 @dataclass(frozen=True, slots=True)
 class MirrorSecurity:
-    """How brokers connect to a source. An empty string means that a value is not set. No field
-    names a file.
+    """How brokers connect to a source. An empty string means that a value is not set. Certificates
+    and keys are stored as their contents, never as file paths.
     """
 
     is_tls: bool = False
@@ -60,6 +65,7 @@ class MirrorLink:
     """The link's rate limit, or 0 for no limit."""
     syncs_groups: bool = True
     syncs_rights: bool = True
+    """Whether the link also copies the source's ACLs."""
     syncs_schemas: bool = True
     is_paused: bool = False
     is_promoted: bool = False
@@ -67,7 +73,10 @@ class MirrorLink:
     generation: int = 0
     """How often the direction between the two clusters was reversed."""
     notes: Mapping[str, str] = field(default_factory=dict)
-    """What brokers must remember across a restart. The controller does not read it."""
+    """State that the brokers' mirror code stores here to survive a restart.
+
+    The controller does not interpret it.
+    """
     revision: int = 0
     """The index of the link's last change in the metadata log, or 0 until the link is stored."""
 
@@ -114,16 +123,21 @@ class MirroredTopic:
     reason: str = ""
     """Why the topic is stopped."""
     notes: Mapping[str, str] = field(default_factory=dict)
+    """State that brokers store here, like `MirrorLink.notes`."""
     revision: int = 0
-    """The index of the topic's last change in the metadata log. `notes` is as in `MirrorLink`."""
+    """The index of the topic's last change in the metadata log. A change must carry the current
+    revision.
+    """
     since_timestamp_ms: int = 0
     """When the link created or adopted the topic, by the controller's clock."""
     is_adopted: bool = False
     """Whether the topic existed before the link began to copy it."""
 
     def refusal(self, name: str, what: str = "it") -> ProtocolError:
-        """Return the error for a client that changes the topic `name`. Clients do not retry its
-        code.
+        """Return the error for a client that tries to change the read-only topic `name`.
+
+        `what` describes the part that the client would change. The error code is one that clients
+        do not retry.
         """
         remedy = f"change {what} at the source, or run 'ottla mirror promote {self.link}' first"
         if self.state is MirrorState.PROMOTING:

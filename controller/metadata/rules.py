@@ -1,9 +1,13 @@
 """The levels of metadata.version: what each release decides and writes differently.
 
-The metadata log contains commands. Every controller decides them for itself, and again when it
-reads its log after a restart. All of them must reach the same state, also while two releases run
-side by side. Therefore a release decides and writes what the cluster's finalized level says, not
-what it could. `Level` (ottla/core/levels.py) names the features of each level.
+A *level* is a value of `metadata.version`, and the *finalized* level is the one that the cluster
+uses.
+
+The metadata log contains commands, not their effects. Every controller *decides* each command,
+which means that it computes the effect, and does so again when it reads its log after a restart.
+All of them must reach the same state, also while two releases run side by side. A release therefore
+behaves as the finalized level prescribes, even if it supports a higher level. `Level`
+(ottla/core/levels.py) names the features of each level.
 
 A new cluster begins at the latest level. An existing one keeps its level until somebody finalizes a
 higher one with UpdateFeatures. The active controller proposes that only while every node supports
@@ -13,9 +17,10 @@ releases decide differently.
 **How a release adds a level.** Raise `Level.LATEST` by one; Kafka's tools name each number. Give
 each new feature a name in `Level`. Wherever a decision changes, or a new record, field, internal
 topic or message between nodes is written, compare `finalized_level(state)` with that name and keep
-the old way below it. Add the decisions of the level before to
-tests/unit/controller/test_first_release.py. Give `voter.mark` a later version
-(quorum/bootstrap.py): it keeps earlier releases out before they change anything on the disk.
+the old way below it. Add the decisions of the previous level to
+tests/unit/controller/test_first_release.py. Raise the version in the file `voter.mark`
+(quorum/bootstrap.py), so that an earlier release refuses to start before it changes anything on the
+disk.
 """
 
 from __future__ import annotations
@@ -81,7 +86,9 @@ _RUN_TIME_LEVELS: Final[Mapping[str, int]] = {
     **{config.name: Level.HEALING for config in (DRAINED, *HEALING_CONFIGS)},
     **{config.name: Level.ASSIGNMENT_INTERVALS for config in ASSIGNMENT_INTERVALS.values()},
 }
-"""The later broker settings that can change at run time."""
+"""The level that each broker setting needs, for the run-time settings that were added after the
+first release.
+"""
 _GROUP_INTERVALS: Final = frozenset({ASSIGNMENT_INTERVAL_MS, SHARE_ASSIGNMENT_INTERVAL_MS})
 _CLEANUP_POLICY_SETTINGS: Final = frozenset({"cleanup.policy", "log.cleanup.policy"})
 

@@ -1,7 +1,8 @@
 """Applies a large change of the metadata in steps, so that the event loop serves others meanwhile.
 
-Nobody sees half of a change: its records are replayed on a copy of the state, and the state then
-adopts the contents of that copy at once.
+A *step* is the work that a generator does between two `yield`s. Readers never see half of a change:
+its records are replayed on a copy of the state, and the state then adopts the contents of that copy
+at once.
 """
 
 from __future__ import annotations
@@ -67,7 +68,9 @@ def replay(
 def replay_atomically(
     state: ClusterState, records: Sequence[Record], note: Callable[[Record, ClusterState], None]
 ) -> Steps[None]:
-    """Replay records so that `state` changes in the last step."""
+    """Replay records in steps, so that readers of `state` see all of the change at once, in the
+    last step.
+    """
     if _is_small(state, records):
         run_all_steps(replay(state, records, note))
         return

@@ -1,8 +1,9 @@
 """The state of the cluster: brokers, topics, partitions, configurations, producer ids.
 
-On a controller it is the outcome of the metadata log. On a broker it is the image of the cluster.
-In both, `replay` is the only mutator. It applies a *record*, which contains the whole new value of
-one thing. Records never change, so images can share them.
+On a controller, the state is the result of applying the metadata log. On a broker, it is a copy (an
+*image*) that the active controller keeps up to date. In both, `replay` is the only mutator. It
+applies a *record*, which contains the whole new value of one thing. Records never change, so images
+can share them.
 
 Invariants of every partition (tests/property/test_cluster_state.py checks them):
     leader_id is None or in isr; isr, elr and last_known_elr are disjoint parts of replicas
@@ -17,6 +18,19 @@ Invariants of every partition (tests/property/test_cluster_state.py checks them)
     former_directories and unmatched_replicas name only replicas outside the isr
     full_replicas are in isr only if all isr members are full
     leader_epoch never falls; partition_epoch rises with every change
+
+Terms:
+
+- A *level* is a value of `metadata.version`.
+- An *incarnation* is one run of a broker's process.
+- A broker's *mark* is a file in each log directory that stores the broker epoch of its last use.
+- A *move* is a partition reassignment. *Healing* starts moves automatically, to replace the
+  replicas of dead brokers and to fill new brokers.
+- To *set aside* a log is to rename its folder out of use, and keep its records.
+- A *cut-off* blocks all access of a principal until an administrator lifts it.
+- A deleted topic can be *undeleted* until it is *purged*.
+- The *archive* is the folder or bucket with backups and tiered records. A *manifest* lists its
+  contents.
 """
 
 from __future__ import annotations
@@ -71,7 +85,10 @@ QuotaEntity: TypeAlias = tuple[tuple[str, str | None], ...]
 
 
 class _GcUntracked:
-    """The base of values that the garbage collector skips, because there can be 100,000."""
+    """A base class for immutable values that are hidden from the garbage collector.
+
+    A cluster can have 100,000 of them, and visiting them all would slow down each collection.
+    """
 
     __slots__ = ()
 
@@ -97,8 +114,8 @@ class SetAsideFolder:
     directory_id: Uuid
     path: str
     unlisted_count: int = 0
-    """The number of further folders in the same log directory that this entry represents, and that
-    no report lists.
+    """If a directory has too many such folders to report, the number of further folders that this
+    entry stands for.
     """
     is_given_up: bool = False
     """Whether an operator has accepted the loss of the folder's records."""
@@ -137,8 +154,8 @@ class BrokerRegistration:
     """The lowest broker epoch that the mark file of any log directory stores. It is 0 below level
     27."""
     awaits_fill: bool = False
-    """Whether healing should move replicas to the broker. It joined a cluster with topics, or
-    healing replaced its replicas.
+    """Whether healing should move replicas to the broker. This is set if the broker joined a
+    cluster that already had topics, or if healing moved its replicas away while it was down.
     """
     set_aside: tuple[SetAsideFolder, ...] = ()
     """The folders that the broker has set aside, sorted. The next incarnation inherits them. Empty
@@ -180,8 +197,8 @@ class FormerDirectory:
     broker_id: int
     directory_id: Uuid
     marked_epochs: tuple[int, int] | None = None
-    """The inclusive range of the broker epoch in the missing directory's mark, or None if the
-    directory is not missing.
+    """The inclusive range of broker epochs that the missing directory's mark file can contain, or
+    None if the directory is not missing.
     """
     was_eligible: bool = False
     """Whether the replica had all committed records, and its broker has used none of these
@@ -265,8 +282,10 @@ class PartitionMetadata(_GcUntracked):
     former_directories: tuple[FormerDirectory, ...] = ()
     """The former directories of replicas whose broker lacks one of them (SAFETY.md, rule 21)."""
     unmatched_replicas: tuple[int, ...] = ()
-    """Replicas that were not in sync since an election that may have lost records. They keep their
-    whole log if the leader lacks any part of it (SAFETY.md, rule 22)."""
+    """Replicas that were not in sync since an election that may have lost records. If the leader
+    lacks any part of such a replica's log, the replica sets its whole log aside instead of
+    truncating it (SAFETY.md, rule 22).
+    """
     move_reason: MoveReason = MoveReason.NONE
     """Why the partition is being reassigned. It is NONE if a user has named the target replicas."""
     last_leader_id: int | None = None
@@ -350,7 +369,10 @@ class TopicMetadata:
     partitions: tuple[PartitionMetadata, ...]
     internal: bool
     undeleted_partition_count: int = 0
-    """The partitions below this index were undeleted: a replica without a folder has lost data."""
+    """The number of partitions that the topic had when it was undeleted, or 0.
+
+    These partitions existed before, so a replica of one that finds no folder has lost data.
+    """
 
     def __post_init__(self) -> None:
         gc_untrack(self)
@@ -437,7 +459,10 @@ class DeletedTopic:
 
 @dataclass(frozen=True, slots=True)
 class DeletedPartitions:
-    """Record: the next partitions of a topic that can be undeleted, as its deletion left them."""
+    """Record: partitions of a deleted topic that can be undeleted, in their state at the deletion.
+
+    A large topic needs several records, and each appends to the previous ones.
+    """
 
     topic_id: Uuid
     partitions: tuple[PartitionMetadata, ...]
@@ -445,7 +470,8 @@ class DeletedPartitions:
 
 @dataclass(frozen=True, slots=True)
 class MissedMarker:
-    """The end of a transaction that was decided while its topic was deleted. It is also a record.
+    """A commit or abort marker that could not be written, because its topic was deleted when the
+    transaction ended. It is also a metadata record.
 
     After an undeletion, the partition's leader writes the marker.
     """
@@ -614,7 +640,9 @@ class DelegationToken:
     max_timestamp_ms: int
     """The latest expiry that a renewal can reach."""
     groups: tuple[str, ...] = ()
-    """The owner's groups at its identity provider. Without them, the token would escape a DENY."""
+    """The owner's groups at its identity provider. They are stored so that an ACL which denies
+    access to one of these groups also applies to the token.
+    """
 
     @property
     def principals(self) -> tuple[str, ...]:
@@ -665,7 +693,10 @@ class Restore:
     is_download: bool
     """Whether replicas copy all records. Otherwise they begin empty, at the end offset."""
     is_finished: bool = False
-    """Whether a new replica copies its leader, and needs no seeding from the archive."""
+    """Whether the restore is complete.
+
+    From then on, a new replica copies its leader instead of reading the archive.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -779,7 +810,9 @@ class ClusterState:
         self.accounts: dict[str, Account] = {}
         """The accounts of the principals that have groups or a cut-off. Empty below level 27."""
         self.cut_off_addresses: dict[str, frozenset[str]] = {}
-        """An index of `accounts`: the email addresses with a cut-off, by their lower case."""
+        """An index of `accounts`: maps an email address in lower case to those of its spellings
+        that have a cut-off.
+        """
         self.acls: dict[Acl, None] = {}
         """The access control entries, oldest first."""
         self.delegation_tokens: dict[str, DelegationToken] = {}
@@ -876,8 +909,9 @@ class ClusterState:
         return frozenset() if account is None else account.groups
 
     def admits(self, principal: str, since_timestamp_ms: int | None = None) -> bool:
-        """Return whether a login or a token from `since_timestamp_ms` is valid. For a new login,
-        pass None.
+        """Return whether no cut-off invalidates a login or token of this principal.
+
+        `since_timestamp_ms` is when the login or token was created; pass None for a new login.
         """
         return all(
             not account.is_blocked

@@ -1,7 +1,9 @@
 """Serves the calls of `ottla.protocol.calls.moves` on the active controller.
 
-A broker has checked the rights. Parsing and planning grow with the number of partitions, so they
-run in a thread.
+The *mover* (mover.py) turns *goals*, such as draining a broker, into partition reassignments
+(*moves*). Operators set and inspect goals with these calls. The broker that forwards a call has
+already authorized it. Parsing and planning grow with the number of partitions, so they run in a
+thread.
 """
 
 from __future__ import annotations
@@ -39,8 +41,8 @@ T = TypeVar("T")
 
 
 async def call_mover(mover: Mover, action: str, arguments_json: str, *, commits: bool) -> str:
-    """Run an action of the mover, and return its result as JSON. Raises ProtocolError or
-    ProposalLost.
+    """Run an action of the mover, and return its result as JSON. If `commits` is false, the action
+    is a dry run that changes nothing. Raises ProtocolError or ProposalLost.
     """
     arguments = await compute_in_thread(lambda: from_json(Arguments, json.loads(arguments_json)))
     result: object
@@ -67,7 +69,8 @@ def _move_status(
 ) -> MoveStatus:
     """Return the status of the operators' goals and of the moves.
 
-    The metadata shows whether a goal has ended. Everything else comes from the last round.
+    The metadata shows whether a goal has ended. Everything else comes from `outcome`, the result of
+    the mover's last planning round.
     """
     known = {} if outcome is None else outcome.goals
     unknown = Progress(obstacles=(PLANNING_FAILED,), is_blocked=True) if has_failed else None
@@ -102,6 +105,9 @@ async def _withdraw_goals(mover: Mover, arguments: Arguments, commits: bool) -> 
 
 
 async def _give_up(mover: Mover, arguments: Arguments, commits: bool) -> list[Loss]:
+    """Remove a broker's leaving replicas and release its set-aside folders, because an operator
+    accepts the loss of their records. Returns what may be lost.
+    """
     if commits and not arguments.partitions:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "give-up must name its partitions")
     losses = await _plan_and_commit(mover, requests.give_up_replicas_command, arguments, commits)

@@ -1,6 +1,13 @@
 """Explains to operators why a reassignment is waiting or blocked. Pure.
 
-A text of this module has `{}` in the place of the partitions that it concerns.
+A *move* is the reassignment of one partition. A *delay* is a reason why it has not ended: either a
+plain text, if waiting is enough, or an `Obstacle`, which also lists the steps that an operator must
+take (the *remedy*). Each text contains `{}`, which is later replaced by the names of the affected
+partitions.
+
+Before a replica is removed, a remaining replica (the *verifier*) checks that it has all committed
+records. That check is the *proof* (decisions/removal_commands.py). `current` is always the current
+planning round (planning.py).
 """
 
 from __future__ import annotations
@@ -93,7 +100,7 @@ class MoveDelays:
 
     def __init__(self, current: PlanningRound) -> None:
         self.is_copying = False
-        """Whether one of the explained moves has no delay."""
+        """Whether at least one move passed to `explain` is making progress, without a delay."""
         self._round = current
         self._partitions: dict[Delay, set[PartitionMetadata]] = {}
 
@@ -130,7 +137,9 @@ class MoveDelays:
         return bool(silent)
 
     def note_rejections(self) -> None:
-        """Record a delay for each broker and disk that temporarily receives no replicas."""
+        """Record a delay for each broker and disk that recently failed to store a new replica, and
+        therefore receives none for a while.
+        """
         history = self._round.history
         for broker_id, at_ms in sorted(history.retry_at_ms.items()):
             left = time_text((at_ms - history.now_ms) / 1000)
@@ -175,9 +184,11 @@ class MoveDelays:
 def _limit_to_partitions(
     current: PlanningRound, step: Step, partitions: Collection[PartitionMetadata]
 ) -> list[Step]:
-    """Limit a step that runs `ottla reassign` to the first topics, so that other moves continue.
+    """Restrict a suggested `ottla reassign` command to the affected topics (at most TOPICS_MAX), so
+    that it does not disturb other moves.
 
-    If these topics have other moves, each topic gets a cancellation that names its partitions.
+    If the command cancels moves and these topics also have unaffected moves, return one command for
+    each topic that lists only the affected partitions.
     """
     if step.command[1:2] != ("reassign",):
         return [step]
@@ -215,7 +226,7 @@ def records_at_risk(
 ) -> str | None:
     """Describe the records that only this leaving replica may have.
 
-    Returns None if the replica is not leaving, or is not known to be needed.
+    Returns None if the replica is not about to be removed, or is not known to have such records.
     """
     verifier = verifier_of(state, partition)
     if verifier is None or broker_id not in leaving_replicas(state, partition):
@@ -253,8 +264,10 @@ def _delay_of(current: PlanningRound, partition: PartitionMetadata) -> Delay | N
 
 
 def proofs_by_verifier(current: PlanningRound) -> dict[int, set[Hashable]]:
-    """Return the progress of each verifier's proofs. Below level 30, verifiers do not report
-    progress.
+    """Return the current position of each verifier's proofs, by broker id.
+
+    Callers compare it between rounds to detect a stall. Below `metadata.version` 30, verifiers do
+    not report progress.
     """
     proofs: dict[int, set[Hashable]] = {}
     for partition in (
@@ -287,20 +300,20 @@ def _verification_delay(
 
 
 def _min_isr_delay(current: PlanningRound, partition: PartitionMetadata) -> str | Obstacle:
-    """Return the delay of a lower replication factor or a cancellation, which waits until any of
-    the remaining replicas is in sync.
+    """Return the delay of a move that only removes replicas, because it lowers the replication
+    factor or was cancelled. Such a move waits until enough of the remaining replicas are in sync.
     """
-    behind = [b for b in partition.target_replicas if b not in partition.isr]
+    out_of_sync = [b for b in partition.target_replicas if b not in partition.isr]
     cause = (
         f"the ISR of {{}} would fall below its minimum without "
         f"{brokers_text({*partition.removing_replicas} & {*partition.isr})}, "
-        f"until {brokers_text(behind)} {'is' if len(behind) == 1 else 'are'} in sync"
+        f"until {brokers_text(out_of_sync)} {'is' if len(out_of_sync) == 1 else 'are'} in sync"
     )
     if not all(
-        isinstance(_unavailable_replica_delay(current, partition, b), Obstacle) for b in behind
+        isinstance(_unavailable_replica_delay(current, partition, b), Obstacle) for b in out_of_sync
     ):
         return cause
-    return Obstacle.with_steps(cause, *_unavailable_replica_steps(current, partition, behind))
+    return Obstacle.with_steps(cause, *_unavailable_replica_steps(current, partition, out_of_sync))
 
 
 def _needed_replica_delay(
@@ -342,9 +355,12 @@ def repair_step(broker_ids: Collection[int]) -> Step:
 def _unavailable_replica_steps(
     current: PlanningRound, partition: PartitionMetadata, broker_ids: Collection[int]
 ) -> list[Step]:
-    """Return the remedy for a move that waits for brokers that are down, or cannot store it.
+    """Return the remedy for a move that waits for brokers that are down, or cannot store their
+    replica.
 
-    A drain would wait for a user's reassignment, and healing would begin its cancelled move again.
+    The advice depends on who started the move. For a user's reassignment, draining the broker is
+    not suggested, because a drain would wait for that reassignment. For a move of automatic
+    healing, cancelling is not suggested, because healing would start the move again.
     """
     down, live = {*broker_ids} - current.live, {*broker_ids} & current.live
     steps = [start_step(down)] if down else []

@@ -1,4 +1,8 @@
-"""The sizes of partitions and the directories of replicas, from the brokers' reports. Pure."""
+"""The sizes of partitions and the directories of replicas, from the brokers' reports. Pure.
+
+Brokers attach a *disk report* to a heartbeat when the controller asks for one. The planner of
+reassignments uses the reports to decide what fits where.
+"""
 
 from __future__ import annotations
 
@@ -28,6 +32,7 @@ class DiskReports:
         self._largest_bytes = max(self._sizes.values(), default=0)
 
     def is_known(self, partition: PartitionMetadata) -> bool:
+        """Return whether an in-sync replica has reported the partition's size."""
         return (partition.topic_id, partition.index) in self._sizes
 
     def size_bytes(self, partition: PartitionMetadata) -> int:
@@ -46,7 +51,9 @@ class DiskReports:
         return 0 if is_new else self._largest_bytes
 
     def is_outdated(self, partition: PartitionMetadata) -> bool:
-        """Return whether the size is unknown only until the leader's next report."""
+        """Return whether the partition's size is unknown only because the leader's last report is
+        too old. The next report will contain the size.
+        """
         return not self.is_known(partition) and partition.leader_id in self.reports
 
     def is_damaged(self, partition: PartitionMetadata) -> bool:
@@ -62,6 +69,10 @@ class DiskReports:
         return 0 if log.is_in_sync else max(0, self.size_bytes(partition) - log.size_bytes)
 
     def needed_replicas(self, partition: PartitionMetadata, verifier_id: int) -> pb.NeededReplicas:
+        """Return the verifier's report on which replicas it still needs.
+
+        The verifier is the remaining replica that checks its log before other replicas are removed.
+        """
         return self._logs.get(
             (verifier_id, partition.topic_id, partition.index), pb.LogSize()
         ).needed
@@ -98,7 +109,9 @@ class DiskReports:
         return len(self._directories(broker_id)) > 1
 
     def _directories(self, broker_id: int) -> list[pb.DiskSpace]:
-        """Return the directories that a broker has reported. The list is empty below level 30."""
+        """Return the directories that a broker has reported. The list is empty below
+        `metadata.version` 30.
+        """
         report = self.reports.get(broker_id)
         return [] if report is None else [space for space in report.disks if space.directory_id]
 

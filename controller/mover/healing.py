@@ -1,6 +1,11 @@
 """Self-healing: plans moves that replace dead brokers' replicas and fill new brokers. Pure.
 
-A round does the first of these that applies:
+A *move* is the reassignment of one partition. A broker is *down* while it is not live, and counts
+as *dead* once it has been down for the healing delay. To *fill* a broker is to move its fair share
+of replicas onto it.
+
+The active controller plans in *rounds* (rounds.py). In each round, healing does the first of these
+that applies:
 
 1. Cancel the moves of healing that cannot end, or are not needed any more.
 2. Replace the replicas of dead brokers.
@@ -58,6 +63,7 @@ class Healing:
         self._delays = MoveDelays(current)
 
     def decide(self) -> HealingStatus:
+        """Add healing's moves and goals to the round's command, and return healing's status."""
         self._end_goals()
         if not self._policy.is_enabled:
             return HealingStatus()
@@ -74,8 +80,10 @@ class Healing:
         return self._status()
 
     def _add_goals(self) -> None:
-        """Record a goal for each dead broker, so that it also counts as dead for the next active
-        controller.
+        """Store a goal in the metadata for each dead broker.
+
+        A new active controller restarts its timers, and would otherwise wait the whole healing
+        delay again.
         """
         if finalized_level(self._state) >= Level.GOALS:
             for broker_id in sorted(self._dead - self._round.brokers_of(GoalKind.REPLACE)):
@@ -98,7 +106,9 @@ class Healing:
             self._delays.note_rejections()
 
     def _is_suspended(self) -> bool:
-        """Return whether a pause or an outage forbids all changes."""
+        """Return whether healing must not change anything: an operator has paused it, or so many
+        brokers are or were just down together that it looks like an outage.
+        """
         outage_ms, now_ms = self._history.outage_ms, self._history.now_ms
         if is_paused(self._state):
             cause = f"it is paused, and the replicas of {brokers_text(self._dead)} are missing"
@@ -235,7 +245,8 @@ class Healing:
     def _needs_dead_replica(self, partition: PartitionMetadata) -> bool:
         """Return whether a dead replica may have records that the others lack.
 
-        This applies only at level 28, where a move ends without a proof.
+        This check is needed only at `metadata.version` 28. From version 29 on, a replica is removed
+        only after a remaining replica has verified that it has all committed records.
         """
         dead = self._dead.intersection(partition.original_replicas)
         if not dead or finalized_level(self._state) >= Level.GOALS:
@@ -255,6 +266,9 @@ class Healing:
         return any(partition.move_reason is MoveReason.REPLACE for partition, _ in self._copying)
 
     def _fill_delay(self) -> str | None:
+        """Return the condition for which filling brokers must wait, as a text, or None if it can
+        begin.
+        """
         if self._down:
             return "all brokers are live"
         if self._history.now_ms - self._history.started_ms < self._policy.settle_ms:
@@ -273,7 +287,10 @@ class Healing:
     # ---- moves and the status
 
     def _begin_moves(self, changes: PlannedMoves, reason: MoveReason) -> None:
-        """Begin as many changes as the limits allow, those with the fewest copies first."""
+        """Begin as many of the planned moves as the limits allow.
+
+        Among replacements, partitions with the fewest in-sync replicas come first.
+        """
         copies: Counter[int] = Counter()
         bytes_left: Counter[int] = Counter()
         for partition, broker_id in self._copying:
@@ -283,7 +300,8 @@ class Healing:
 
         def urgency(pair: tuple[PartitionMetadata, Change]) -> tuple[int, ...]:
             partition, change = pair
-            if reason is MoveReason.FILL:  # the planner's order, so that later plans continue it
+            # A fill keeps the planner's order (largest first), so that later rounds continue it.
+            if reason is MoveReason.FILL:
                 return (-change.size_bytes,)
             return (
                 len(partition.isr),

@@ -1,7 +1,10 @@
 """The timers that the mover keeps between planning rounds, such as a broker's absence. Pure.
 
-Nothing here is stored. A new active controller starts all times again, so a failover can delay
-healing, but never brings it forward.
+The *mover* is the active controller's task that plans partition reassignments (*moves*) in periodic
+*rounds*. Among them are the moves of *healing*, which replaces the replicas of dead brokers.
+
+Nothing here is stored. A new active controller restarts all timers, so a failover can delay
+healing, but never makes it start earlier.
 """
 
 from __future__ import annotations
@@ -15,8 +18,10 @@ from ottla.core.identifiers import Uuid
 
 ABSENT_SHARE_MAX: Final = 0.4
 RETRY_MS: Final = 300_000
-"""How long a broker receives nothing after it could not store a new replica. Its disks may still
-have space, for example if it lacks file descriptors. Each cancelled move raises the leader epoch.
+"""How long a broker receives nothing after it could not store a new replica. The disk reports are
+not enough to avoid such a broker: it may have free space and still fail, for example if it lacks
+file descriptors. Retrying at once would be costly, because each cancelled move raises the leader
+epoch.
 """
 
 
@@ -39,7 +44,10 @@ class MoverHistory:
         self.progress_ms = 0
         """When a move last began, ended or came closer to its end."""
         self.proof_progress_ms: dict[int, int] = {}
-        """For each verifier, when one of its proofs last began, ended or read further."""
+        """When each verifier last made progress, by broker id.
+
+        A *verifier* is a replica that checks its log (a *proof*) before another replica is removed.
+        """
         self.retry_at_ms: dict[int, int] = {}
         """When each broker that could not store a new replica may receive replicas again
         (`RETRY_MS`).
@@ -96,7 +104,9 @@ class MoverHistory:
         self._least_bytes_left = least
 
     def on_proofs(self, proofs: Mapping[int, Set[Hashable]]) -> None:
-        """Record the state of each verifier's proofs. A verifier works on its proofs in turns."""
+        """Record the state of each verifier's proofs. A verifier alternates between its proofs, so
+        progress in any of them counts for all.
+        """
         self.proof_progress_ms = {
             b: self.proof_progress_ms[b] if states == self._proofs.get(b) else self.now_ms
             for b, states in proofs.items()
@@ -111,9 +121,12 @@ class MoverHistory:
 
 
 def _is_outage(state: ClusterState, absent_ids: Set[int]) -> bool:
-    """Return whether the network or the power has more likely failed than each of these brokers.
+    """Return whether the absence of these brokers looks like a failure of the network or the power,
+    rather than of individual machines.
 
-    An unregistered broker does not count: an operator has confirmed its end.
+    That is assumed if more than one broker and more than ABSENT_SHARE_MAX of all brokers are
+    absent, or if a whole rack with several brokers is absent. An unregistered broker does not
+    count, because an operator has confirmed that it will not return.
     """
     absent = [state.brokers[b] for b in absent_ids if b in state.brokers]
     live = [broker for broker in state.brokers.values() if broker.active]

@@ -1,4 +1,10 @@
-"""The active controller's task that periodically plans and commits replica moves."""
+"""The active controller's task that periodically plans and commits replica moves.
+
+A *move* is the reassignment of one partition. A *goal* is a stored target, such as draining a
+broker. Operators set goals, and so does *healing*, the automatic replacement of a dead broker's
+replicas. In each *round*, the mover compares the goals with the metadata and the brokers' disk
+reports, and proposes the next moves. rounds.py contains the planning itself.
+"""
 
 from __future__ import annotations
 
@@ -50,9 +56,9 @@ PLANNING_FAILED: Final = Obstacle.with_steps(
 class Mover:
     """Runs the rounds that turn goals into moves.
 
-    The mover measures time as the sum of its own pauses. Neither a wrong clock nor a pause of this
-    process can therefore make a broker count as dead. `propose` receives a command and its time
-    limit.
+    The mover measures time by adding up the sleeps that it requests between rounds. Neither a wrong
+    clock nor a stall of this process can therefore make a broker count as dead. `propose` receives
+    a command and its time limit.
     """
 
     def __init__(
@@ -86,8 +92,9 @@ class Mover:
 
     @property
     def healing_status(self) -> HealingStatus:
-        """The status of healing as of the last round. Pausing and resuming take effect on it at
-        once.
+        """The status of healing as of the last round.
+
+        If an operator has paused or resumed healing since then, the status reflects that at once.
         """
         if not self._policy().is_enabled:
             return HealingStatus()
@@ -152,7 +159,7 @@ class Mover:
         state = self.state
         if self._policy().is_enabled or state.active_goals():
             return True
-        # The rounds also find out why the moves of users wait.
+        # Rounds also run during a user's reassignment, to report why it is delayed.
         return finalized_level(state) >= Level.GOALS and any(
             p.is_reassigning for p in state.partitions()
         )
@@ -179,7 +186,8 @@ class Mover:
             await self.run_round()
         except (ProtocolError, ProposalLost) as error:
             logger.info("the moves continue later: %s", error)
-        except Exception:  # the same error would end each controller in turn
+        # Do not crash: the next active controller would hit the same planning bug, and crash too.
+        except Exception:
             if not self.has_failed:
                 logger.exception("the moves cannot be planned")
             self.outcome, self.has_failed = None, True
@@ -190,7 +198,8 @@ class Mover:
     async def run_round(self, stated: Sequence[Goal] = (), *, commits: bool = True) -> RoundOutcome:
         """Plan one round, and commit its changes if `commits` is true.
 
-        Raises ProtocolError or ProposalLost.
+        `stated` contains the goals that an operator sets in this round. Raises ProtocolError or
+        ProposalLost.
         """
         from controller.mover.rounds import decide_round
 
@@ -238,7 +247,8 @@ class Mover:
     def reports(self) -> dict[int, control_pb2.DiskReport]:
         """Return the recent disk reports, by broker id.
 
-        A report that is left from earlier work expires sooner, because no newer report follows it.
+        While the mover is not asking for reports, nothing refreshes the old ones, so they expire
+        sooner.
         """
         now_ms = self._clock.now_ms()
         is_asking = self.outcome is not None and self.outcome.needs_reports
@@ -250,7 +260,10 @@ class Mover:
         }
 
     async def add_directories(self, command: pb.ReassignPartitions, timeout_ms: int) -> None:
-        """Choose the directories for a reassignment through Kafka's API, which has no plan."""
+        """Choose log directories for the new replicas of a reassignment that was requested through
+        Kafka's API, and add them to `command`. Such a request does not pass through the mover's
+        planning, which normally chooses them.
+        """
         state = self.state
         targets = {
             b for reassignment in command.partitions for b in reassignment.target.replicas

@@ -1,7 +1,13 @@
 """Plans the moves for operators' goals, such as drains and rebalances, in one round. Pure.
 
-Goals of one kind are planned together, so that two drains do not fill each other. The order is:
-replication factors, drains, fills, and a rebalance. A lower factor may make a drain possible.
+A *goal* is a stored target for the placement of replicas, and a *move* is the reassignment of one
+partition. A *drain* moves all replicas off a broker. A *fill* moves a fair share of replicas onto a
+broker. The active controller plans again in each *round* (planning.py), which the code calls
+`current`. A broker is *gone* if it is dead or unregistered.
+
+Goals of one kind are planned together, so that one drain does not move replicas onto another
+drained broker. The order is: replication factors, drains, fills, and a rebalance. Replication
+factors come first, because a lower factor may make a drain possible.
 """
 
 from __future__ import annotations
@@ -34,8 +40,10 @@ from ottla.protocol.calls.healing import Obstacle
 from ottla.protocol.calls.moves import Progress
 
 STOPPED_AFTER_MS: Final = 10_000
-"""A fenced broker that has not shut down counts as stopped after this time. Earlier, it may only
-have paused, and would register again as a new broker."""
+"""A fenced broker that has not shut down counts as stopped after this time. Before that, its
+process may only be paused. If it were unregistered then, it would resume and register again as a
+new broker.
+"""
 _MOVE_REASON_BY_GOAL: Final = {
     GoalKind.DRAIN: MoveReason.DRAIN,
     GoalKind.REMOVE: MoveReason.DRAIN,
@@ -103,25 +111,27 @@ class OperatorGoals:
     def decide(self) -> list[GoalPlan]:
         self._cancel_moves()
         factors = self._plans_of_kind(GoalKind.FACTOR)
-        for factor in dict.fromkeys(pursuit.goal.replication_factor for pursuit in factors):
-            same = [pursuit for pursuit in factors if pursuit.goal.replication_factor == factor]
+        for factor in dict.fromkeys(goal_plan.goal.replication_factor for goal_plan in factors):
+            same = [
+                goal_plan for goal_plan in factors if goal_plan.goal.replication_factor == factor
+            ]
             self._place_replicas(same, Wishes(factor, keep=True))
         self._place_replicas(
             self._plans_of_kind(GoalKind.DRAIN, GoalKind.REMOVE), Wishes(keep=True)
         )
         self._fill(self._plans_of_kind(GoalKind.FILL))
-        for pursuit in self._plans_of_kind(GoalKind.REBALANCE):
-            self._rebalance(pursuit)
-            self._rebalance_around_obstacles(pursuit)
+        for goal_plan in self._plans_of_kind(GoalKind.REBALANCE):
+            self._rebalance(goal_plan)
+            self._rebalance_around_obstacles(goal_plan)
         self._update_rates()
-        for pursuit in self._goal_plans:
-            pursuit.delays.explain(
-                partition for partition in pursuit.unfinished if partition.is_reassigning
+        for goal_plan in self._goal_plans:
+            goal_plan.delays.explain(
+                partition for partition in goal_plan.unfinished if partition.is_reassigning
             )
         return self._goal_plans
 
     def _plans_of_kind(self, *kinds: GoalKind) -> list[GoalPlan]:
-        return [pursuit for pursuit in self._goal_plans if pursuit.goal.kind in kinds]
+        return [goal_plan for goal_plan in self._goal_plans if goal_plan.goal.kind in kinds]
 
     def _cancel_moves(self) -> None:
         current = self._round
@@ -148,17 +158,19 @@ class OperatorGoals:
 
     # ---- drains and replication factors
 
-    def _place_replicas(self, pursuits: Sequence[GoalPlan], wishes: Wishes) -> None:
-        """Give each partition its number of replicas, none of them on a broker that is drained."""
+    def _place_replicas(self, goal_plans: Sequence[GoalPlan], wishes: Wishes) -> None:
+        """Plan moves so that each partition has the wanted number of replicas, and none of them is
+        on a broker that is being drained.
+        """
         current = self._round
         misplaced: dict[Goal, set[PartitionMetadata]] = {}
-        for pursuit in pursuits:
-            if not pursuit.unfinished:
-                self._finish_goal(pursuit)
-            elif movable := self._movable_partitions(pursuit):
-                is_early = pursuit.delays.awaits_reports() and current.awaits_missing_reports
+        for goal_plan in goal_plans:
+            if not goal_plan.unfinished:
+                self._finish_goal(goal_plan)
+            elif movable := self._movable_partitions(goal_plan):
+                is_early = goal_plan.delays.awaits_reports() and current.awaits_missing_reports
                 if not is_early:
-                    misplaced[pursuit.goal] = movable
+                    misplaced[goal_plan.goal] = movable
         if not misplaced:
             return
         emptied = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE)
@@ -167,35 +179,36 @@ class OperatorGoals:
         planned = current.plan(wanted.__contains__, brokers, replace(wishes, partial=True))
         targets = {partition: change.after for partition, change in planned}
         obstacle = None
-        for pursuit in pursuits:
-            goal_partitions = misplaced.get(pursuit.goal, ())
+        for goal_plan in goal_plans:
+            goal_partitions = misplaced.get(goal_plan.goal, ())
             if not all(
-                _fulfils(pursuit.goal, targets.get(p, p.target_replicas)) for p in goal_partitions
+                _fulfils(goal_plan.goal, targets.get(p, p.target_replicas)) for p in goal_partitions
             ):
                 obstacle = obstacle or self._lack_of_brokers(wanted, brokers, wishes)
-                pursuit.refuse(self._with_alternatives(obstacle, pursuit.goal))
-                pursuit.delays.note_rejections()
-        self._begin_moves(pursuits, planned)
+                goal_plan.refuse(self._with_alternatives(obstacle, goal_plan.goal))
+                goal_plan.delays.note_rejections()
+        self._begin_moves(goal_plans, planned)
 
-    def _movable_partitions(self, pursuit: GoalPlan) -> set[PartitionMetadata]:
+    def _movable_partitions(self, goal_plan: GoalPlan) -> set[PartitionMetadata]:
         """Return the partitions whose target replicas must change and may change now."""
         current, movable = self._round, set()
         draining = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE)
-        for partition in pursuit.unfinished:
-            if current.is_planned(partition) or _fulfils(pursuit.goal, partition.target_replicas):
+        for partition in goal_plan.unfinished:
+            if current.is_planned(partition) or _fulfils(goal_plan.goal, partition.target_replicas):
                 continue
             topic, _ = current.name(partition)
             if is_user_reassignment(partition):
-                pursuit.delays.add_earlier_move(
+                goal_plan.delays.add_earlier_move(
                     "a user's reassignment of {} has to end first", partition
                 )
             elif partition.leader_id is None and current.state.unclean_election_allowed(topic):
-                # A new, empty replica would be elected.
-                pursuit.delays.add(NoLeaderObstacle.of(current, partition), partition)
+                # The topic allows unclean elections, so a new, empty replica would become the
+                # leader.
+                goal_plan.delays.add(NoLeaderObstacle.of(current, partition), partition)
             elif current.knows_directories and _has_records_only_on(
                 partition, draining & {*partition.joining_replicas}
             ):
-                pursuit.delays.add_earlier_move("the move of {} has to end first", partition)
+                goal_plan.delays.add_earlier_move("the move of {} has to end first", partition)
             else:
                 movable.add(partition)
         return movable
@@ -203,8 +216,9 @@ class OperatorGoals:
     def _lack_of_brokers(
         self, wanted: set[PartitionMetadata], brokers: Sequence[Broker], wishes: Wishes
     ) -> Obstacle:
-        """Return why a partial plan has left something out, which is the error of the complete
-        plan.
+        """Return why a partial plan has left some partitions out.
+
+        To find the reason, request a complete plan and use its error.
         """
         current = self._round
         try:
@@ -228,9 +242,11 @@ class OperatorGoals:
         return Obstacle.with_steps(cause, *steps)
 
     def _with_alternatives(self, obstacle: Obstacle, goal: Goal) -> Obstacle:
-        """Add the alternatives to a new drain or removal of a broker that is down.
+        """Add further remedies to the refusal of a new drain or removal, if its broker is down.
 
-        They do not apply to an active goal, which still lacks a receiver after the broker's return.
+        The remedies are to start the broker or to replace it. They are not added for a goal that is
+        already active, because that goal would still lack a receiving broker after the broker's
+        return.
         """
         state, broker_id = self._round.state, goal.broker_id
         is_active = any(active.key == goal.key for active in state.active_goals())
@@ -247,12 +263,12 @@ class OperatorGoals:
             replacement_step(state, broker_id).only_if("if a new node is to take its place"),
         )
 
-    def _finish_goal(self, pursuit: GoalPlan) -> None:
-        goal = pursuit.goal
+    def _finish_goal(self, goal_plan: GoalPlan) -> None:
+        goal = goal_plan.goal
         if (obstacle := folder_obstacle(self._round.state, goal.broker_id)) is not None:
-            pursuit.delays.add(replace(obstacle, cause=escape_braces(obstacle.cause)))
+            goal_plan.delays.add(replace(obstacle, cause=escape_braces(obstacle.cause)))
         elif goal.kind is GoalKind.REMOVE and not self._has_stopped(goal.broker_id):
-            pursuit.delays.add(
+            goal_plan.delays.add(
                 f"broker {goal.broker_id} is empty, and is unregistered once you stop it"
             )
         else:
@@ -268,46 +284,47 @@ class OperatorGoals:
 
     # ---- fills and a rebalance
 
-    def _fill(self, pursuits: Sequence[GoalPlan]) -> None:
+    def _fill(self, goal_plans: Sequence[GoalPlan]) -> None:
         current = self._round
         ready = {
-            broker_id: pursuit
-            for pursuit in pursuits
-            if (broker_id := pursuit.goal.broker_id) is not None
-            and self._can_fill(pursuit, broker_id)
+            broker_id: goal_plan
+            for goal_plan in goal_plans
+            if (broker_id := goal_plan.goal.broker_id) is not None
+            and self._can_fill(goal_plan, broker_id)
         }
         if not ready:
             return
         if planned := self._plan_moves_from_gone_brokers(ready.keys()):
             self._begin_moves([*ready.values()], planned)
-            if any(pursuit.planned for pursuit in ready.values()):
+            if any(goal_plan.planned for goal_plan in ready.values()):
                 return
         wishes = Wishes(fill=frozenset(ready), partial=True)
         planned = current.plan(current.is_steady, current.brokers(most_of_free_space), wishes)
         self._begin_moves([*ready.values()], planned)
-        busy = {broker_id for broker_id, pursuit in ready.items() if pursuit.unfinished}
+        busy = {broker_id for broker_id, goal_plan in ready.items() if goal_plan.unfinished}
         if planned or len(busy) == len(ready) or (busy and not current.knows_directories):
             return
         full = current.short_of_space(ready.keys(), most_of_free_space)
-        for broker_id, pursuit in ready.items():
+        for broker_id, goal_plan in ready.items():
             if busy:
-                self._check_cluster_steady(pursuit)  # it names the moves for which this fill waits
+                # Called only to record the running moves for which this fill waits.
+                self._check_cluster_steady(goal_plan)
             elif broker_id in full:
-                pursuit.refuse(_lack_of_space(broker_id))
+                goal_plan.refuse(_lack_of_space(broker_id))
                 if current.history.barred_until_ms:
-                    pursuit.delays.note_rejections()
+                    goal_plan.delays.note_rejections()
             elif broker_id in current.history.retry_at_ms:
-                pursuit.delays.note_rejections()
-            elif not self._check_cluster_steady(pursuit):
+                goal_plan.delays.note_rejections()
+            elif not self._check_cluster_steady(goal_plan):
                 continue
             elif gone := current.gone_brokers_blocking_fill({broker_id}, most_of_free_space):
                 cause = (
                     f"broker {broker_id} lacks its share of the partitions that wait for "
                     f"{brokers_text(gone)}"
                 )
-                pursuit.delays.add(Obstacle.with_steps(cause, *current.start_or_remove(gone)))
+                goal_plan.delays.add(Obstacle.with_steps(cause, *current.start_or_remove(gone)))
             else:
-                current.record(pursuit.goal, GoalState.REACHED)
+                current.record(goal_plan.goal, GoalState.REACHED)
 
     def _plan_moves_from_gone_brokers(self, filled: Set[int]) -> PlannedMoves:
         """Plan moves from dead or unregistered brokers to the `filled` brokers. Each receives
@@ -338,94 +355,102 @@ class OperatorGoals:
                 chosen.append((partition, change))
         return chosen
 
-    def _can_fill(self, pursuit: GoalPlan, broker_id: int) -> bool:
+    def _can_fill(self, goal_plan: GoalPlan, broker_id: int) -> bool:
         if broker_id not in self._round.live:
             start = manual_step(Action.START_NODE, "start it first", node_ids=[broker_id])
             steps = [start]
-            if any(goal.key == pursuit.goal.key for goal in self._round.state.active_goals()):
+            if any(goal.key == goal_plan.goal.key for goal in self._round.state.active_goals()):
                 steps += self._round.emptying_steps([broker_id], "remove", "if it is gone for good")
-            pursuit.refuse(Obstacle.with_steps(f"broker {broker_id} is not live", *steps))
+            goal_plan.refuse(Obstacle.with_steps(f"broker {broker_id} is not live", *steps))
         elif broker_id in self._round.cordoned:
             cause = f"all log directories of broker {broker_id} are cordoned"
-            pursuit.refuse(Obstacle.with_steps(cause, uncordon_step(broker_id)))
+            goal_plan.refuse(Obstacle.with_steps(cause, uncordon_step(broker_id)))
         elif broker_id in self._round.drained:
             step = command_step("run {} again", "broker", "fill", broker_id)
-            pursuit.refuse(Obstacle.with_steps(f"broker {broker_id} is marked as drained", step))
-        return pursuit.refusal is None and not pursuit.delays.awaits_reports()
+            goal_plan.refuse(Obstacle.with_steps(f"broker {broker_id} is marked as drained", step))
+        return goal_plan.refusal is None and not goal_plan.delays.awaits_reports()
 
-    def _rebalance(self, pursuit: GoalPlan) -> None:
+    def _rebalance(self, goal_plan: GoalPlan) -> None:
         """Plan the moves of a rebalance.
 
-        The planner balances only the partitions that may move, so it runs only while all of them
-        may.
+        The planner balances only the partitions that may move, so it runs only when every partition
+        may move. Otherwise the result would not be balanced for the whole cluster.
         """
         current = self._round
         if current.absent_ms:
             cause = f"the replicas of {brokers_text(current.absent_ms)} are down"
-            pursuit.refuse(Obstacle.with_steps(cause, *current.start_or_remove(current.absent_ms)))
+            goal_plan.refuse(
+                Obstacle.with_steps(cause, *current.start_or_remove(current.absent_ms))
+            )
             return
         if (
-            pursuit.unfinished
-            or pursuit.delays.awaits_reports()
-            or not self._check_cluster_steady(pursuit)
+            goal_plan.unfinished
+            or goal_plan.delays.awaits_reports()
+            or not self._check_cluster_steady(goal_plan)
         ):
             return
         limit, wishes = most_of_free_space, Wishes(partial=True)
         if planned := current.plan(current.is_steady, current.brokers(limit), wishes):
-            self._begin_moves([pursuit], planned)
+            self._begin_moves([goal_plan], planned)
         elif current.history.retry_at_ms or current.history.barred_until_ms:
-            pursuit.delays.note_rejections()
+            goal_plan.delays.note_rejections()
         elif full := current.receivers_without_other_files(current.live, limit, wishes):
             for broker_id in sorted(full):
-                pursuit.refuse(_lack_of_space(broker_id))
+                goal_plan.refuse(_lack_of_space(broker_id))
         else:
-            current.record(pursuit.goal, GoalState.REACHED)
+            current.record(goal_plan.goal, GoalState.REACHED)
 
-    def _rebalance_around_obstacles(self, pursuit: GoalPlan) -> None:
+    def _rebalance_around_obstacles(self, goal_plan: GoalPlan) -> None:
         """If the rebalance is blocked until an operator acts, balance the partitions that may
         move."""
         current = self._round
-        pursuit.delays.explain(pursuit.unfinished)
+        goal_plan.delays.explain(goal_plan.unfinished)
         if (
             current.knows_directories
             and not current.silent
-            and pursuit.progress(current).is_blocked
+            and goal_plan.progress(current).is_blocked
         ):
             brokers = current.brokers(most_of_free_space)
             wishes = Wishes(partial=True, topics_only=True)
-            self._begin_moves([pursuit], current.plan(current.is_movable, brokers, wishes))
+            self._begin_moves([goal_plan], current.plan(current.is_movable, brokers, wishes))
 
-    def _check_cluster_steady(self, pursuit: GoalPlan) -> bool:
+    def _check_cluster_steady(self, goal_plan: GoalPlan) -> bool:
+        """Return whether the cluster is calm enough to balance it (`PlanningRound.is_settled`).
+
+        If not, record what the goal waits for.
+        """
         current = self._round
         if current.is_settled:
             return True
         for partition in current.partitions:
             if partition.is_reassigning or current.is_planned(partition):
-                pursuit.delays.add_earlier_move("the move of {} has to end first", partition)
+                goal_plan.delays.add_earlier_move("the move of {} has to end first", partition)
             elif offline := current.live.intersection(partition.offline_replicas):
                 drain = current.emptying_steps(offline, "drain", "if that is impossible")
                 cause = "a replica of {} is offline"
-                pursuit.delays.add(
+                goal_plan.delays.add(
                     Obstacle.with_steps(cause, repair_step(offline), *drain), partition
                 )
             elif down := current.absent_ms.keys() & partition.replicas:
                 text = f"broker {min(down)} is down, and has replicas of {{}}"
-                pursuit.delays.add(f"{text}; {down_broker_remedy(current, min(down))}", partition)
+                goal_plan.delays.add(f"{text}; {down_broker_remedy(current, min(down))}", partition)
             elif not current.is_steady(partition):
-                pursuit.delays.add("all replicas of {} have to be in sync first", partition)
-        pursuit.delays.explain(current.moving)
+                goal_plan.delays.add("all replicas of {} have to be in sync first", partition)
+        goal_plan.delays.explain(current.moving)
         return False
 
     # ---- moves
 
-    def _begin_moves(self, pursuits: Sequence[GoalPlan], planned: PlannedMoves) -> None:
+    def _begin_moves(self, goal_plans: Sequence[GoalPlan], planned: PlannedMoves) -> None:
         planned = self._round.choose_disks(planned, most_of_free_space)
         for partition, change in sorted(planned, key=lambda pair: len(pair[0].isr)):
             served = [
-                pursuit for pursuit in pursuits if _advances_goal(pursuit.goal, partition, change)
+                goal_plan
+                for goal_plan in goal_plans
+                if _advances_goal(goal_plan.goal, partition, change)
             ]
-            for pursuit in served:
-                pursuit.planned.append((partition, change))
+            for goal_plan in served:
+                goal_plan.planned.append((partition, change))
             if not served or (change.added and self._copy_count >= MOVES_MAX):
                 self._round.reserve(partition, change.after)
                 continue
@@ -441,15 +466,15 @@ class OperatorGoals:
         another rate.
         """
         owners: dict[PartitionMetadata, list[GoalPlan]] = {}
-        for pursuit in self._goal_plans:
-            for partition in pursuit.unfinished:
+        for goal_plan in self._goal_plans:
+            for partition in goal_plan.unfinished:
                 if (
-                    partition.move_reason is _MOVE_REASON_BY_GOAL[pursuit.goal.kind]
+                    partition.move_reason is _MOVE_REASON_BY_GOAL[goal_plan.goal.kind]
                     and partition.copying_replicas
                 ):
-                    owners.setdefault(partition, []).append(pursuit)
-        for partition, pursuits in owners.items():
-            rate = _lowest_rate(pursuits)
+                    owners.setdefault(partition, []).append(goal_plan)
+        for partition, goal_plans in owners.items():
+            rate = _lowest_rate(goal_plans)
             if rate not in (None, partition.move_rate) and not self._round.is_planned(partition):
                 why = f"its rate is {rate} bytes per second"
                 self._round.move(
@@ -458,8 +483,8 @@ class OperatorGoals:
 
 
 def _drops_needed_replica(current: PlanningRound, partition: PartitionMetadata) -> bool:
-    """Return whether a lower replication factor waits because the ISR needs a replica that it
-    drops.
+    """Return whether a move that lowers the replication factor is stuck, because the ISR would be
+    too small without a replica that the move removes.
     """
     return (
         partition.move_reason is MoveReason.FACTOR
@@ -498,7 +523,8 @@ def _advances_goal(goal: Goal, partition: PartitionMetadata, change: Change) -> 
     return goal.topic_id in (None, partition.topic_id)
 
 
-def _lowest_rate(pursuits: Sequence[GoalPlan]) -> int | None:
+def _lowest_rate(goal_plans: Sequence[GoalPlan]) -> int | None:
     return min(
-        (pursuit.goal.rate for pursuit in pursuits if pursuit.goal.rate is not None), default=None
+        (goal_plan.goal.rate for goal_plan in goal_plans if goal_plan.goal.rate is not None),
+        default=None,
     )

@@ -1,4 +1,15 @@
-"""The state of one planning round: its view of the cluster, and the command it builds. Pure."""
+"""The state of one planning round: its view of the cluster, and the command it builds. Pure.
+
+The active controller plans partition reassignments (*moves*) in periodic *rounds* (rounds.py). The
+moves serve *goals*: a *drain* moves all replicas off a broker, and a *fill* moves a fair share onto
+one. Terms for brokers:
+
+- *absent*: has replicas, and is not live.
+- *dead*: absent for longer than the delay after which its replicas are replaced automatically.
+- *gone*: dead or unregistered.
+- *silent*: live, but has sent no recent disk report.
+- *cordoned*: all its log directories are closed to new replicas by `cordoned.log.dirs`.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +43,10 @@ MOVES_MAX: Final = 1_000
 REPORT_WAIT_MS_MAX: Final = 30_000
 """After this time, replicas are replaced without the reports that are missing."""
 SPACE_WAIT_MS_MAX: Final = 600_000
-"""After this time, a lower replication factor keeps the full replicas that are in sync."""
+"""How long lowering a replication factor waits for disk space (`expects_space`).
+
+After this time, it keeps the in-sync replicas even if their disks are full.
+"""
 
 PlannedMoves: TypeAlias = list[tuple[PartitionMetadata, Change]]
 MayMove: TypeAlias = Callable[[PartitionMetadata], bool]
@@ -93,6 +107,9 @@ class PlanningRound:
         """The disk of each replica that a plan of this round adds."""
 
     def _note_rejections(self) -> None:
+        """Record in `history` the brokers and directories that were too full for a replica that a
+        goal added.
+        """
         brokers: set[int] = set()
         directories: set[tuple[int, Uuid]] = set()
         for partition, broker_id in self.copying:
@@ -139,8 +156,10 @@ class PlanningRound:
         """Return whether lowering the replication factor should wait for disk space, so that the
         full leader can be the replica that is dropped.
 
-        The topic's other partitions free the followers' disks first. Otherwise the leader would
-        stay full.
+        If the leader's disk is full, the followers' disks may be full too, and the followers out of
+        sync. Dropping replicas of the topic's other partitions frees those disks, so that the
+        followers can catch up. Without the wait, the plan would keep the leader's replica, and its
+        disk would stay full.
         """
         since_ms = self.history.reports_requested_since_ms
         return (
@@ -150,9 +169,11 @@ class PlanningRound:
         )
 
     def _out_of_sync(self, partition: PartitionMetadata) -> tuple[int, ...]:
-        like_leader = partition.full_replicas if self.expects_space(partition) else ()
+        tolerated_full_replicas = partition.full_replicas if self.expects_space(partition) else ()
         return tuple(
-            b for b in partition.replicas if b not in partition.isr and b not in like_leader
+            b
+            for b in partition.replicas
+            if b not in partition.isr and b not in tolerated_full_replicas
         )
 
     def is_movable(self, partition: PartitionMetadata) -> bool:
@@ -162,8 +183,10 @@ class PlanningRound:
         ) and self.disks.is_known(partition)
 
     def is_steady(self, partition: PartitionMetadata) -> bool:
-        """Return whether a partition may move for balance. A full or failed disk is no reason to
-        wait.
+        """Return whether a partition is movable and all its replicas are in sync.
+
+        A replica that is out of sync only because its disk is full or has failed is tolerated,
+        since waiting would not help.
         """
         return self.is_movable(partition) and all(
             b in partition.isr or (b in self.live and self._waits_for_disk(partition, b))
@@ -186,8 +209,8 @@ class PlanningRound:
 
     @cached_property
     def _overfilling_copies(self) -> set[tuple[PartitionMetadata, int]]:
-        """The copies to cancel so that the other copies fit, on disks that have filled since the
-        plan.
+        """The (partition, broker id) copies to cancel, because their disk has filled up since they
+        were planned. The largest copies are chosen, until the remaining ones fit.
         """
         known = [partition for partition in self.partitions if self.disks.is_known(partition)]
         space, found = ClusterSpace(self.state, self.disks, known), set()
@@ -206,9 +229,12 @@ class PlanningRound:
         return found
 
     def _barred_brokers(self, partition: PartitionMetadata) -> frozenset[int]:
-        """Return the brokers for `PartitionPlace.barred`.
+        """Return the brokers on which the planner must not place this partition
+        (`PartitionPlace.barred`).
 
-        A cancelled copy cannot change its disk until it has left the partition.
+        These brokers have an out-of-sync replica of it that is being removed, and whose disk is
+        full, offline or too small. The replica cannot switch to another disk of the broker until it
+        has been removed.
         """
         unable = (*partition.offline_replicas, *partition.full_replicas)
         return frozenset(
@@ -241,8 +267,8 @@ class PlanningRound:
     def brokers(self, limit: SpaceLimit, emptied: Set[int] = frozenset()) -> list[Broker]:
         """Return the brokers for a plan that replaces the replicas on `emptied`.
 
-        Any other absent broker keeps its replicas, and its rack waits for it until it is dead or
-        unregistered.
+        Any other absent broker keeps its replicas. It still counts as a member of its rack until it
+        is dead or unregistered.
         """
         known = self.state.brokers
         rejecting = {
@@ -303,10 +329,11 @@ class PlanningRound:
         return [(partition, change) for partition, change in planned if partition not in left_out]
 
     def gone_brokers_blocking_fill(self, filled: Set[int], limit: SpaceLimit) -> set[int]:
-        """Return the brokers that are gone, if a fill needs their partitions for its share.
+        """Return the gone brokers whose partitions the `filled` brokers would need to reach their
+        share.
 
-        Those partitions may not move for balance. An empty plan therefore does not show that the
-        `filled` brokers have their share.
+        Partitions with a replica on a gone broker may not be moved for balance. An empty plan
+        therefore does not prove that the `filled` brokers have their share.
         """
         if not (gone := set(filter(self.is_gone, self.absent_ms))):
             return set()
@@ -322,8 +349,9 @@ class PlanningRound:
     def short_of_space(self, filled: Set[int], limit: SpaceLimit) -> set[int]:
         """Return the `filled` brokers that lack space.
 
-        These brokers are above the limit, or would receive more if their disks had only their logs.
-        A small disk has a small share, which is no obstacle.
+        A broker lacks space if its disks are filled above `limit`, or if other files take up space
+        that it would otherwise use for replicas. A disk that is merely small does not count: it
+        just gets a smaller share.
         """
         free = {b: max(self.space.free_bytes(b, limit), default=-1) for b in filled}
         wishes = Wishes(fill=frozenset(filled), partial=True)
@@ -347,7 +375,9 @@ class PlanningRound:
     # ---- remedies
 
     def emptying_steps(self, broker_ids: Iterable[int], verb: str, condition: str) -> list[Step]:
-        """Return `remedies.emptying_steps`, which reads all partitions, once in each round."""
+        """Return the result of `remedies.emptying_steps`, cached for this round because it scans
+        all partitions.
+        """
         key = frozenset(broker_ids), verb, condition
         if key not in self._emptying_steps:
             self._emptying_steps[key] = emptying_steps(self.state, *key)
@@ -395,6 +425,7 @@ class PlanningRound:
         why: str,
         rate: int | None = None,
     ) -> None:
+        """Add a move of `partition` to `target` to the round's command. `why` is logged."""
         directories = self.reserve(partition, target)
         if len(self.command.moves) < MOVES_MAX:
             self.command.moves.add(
@@ -410,7 +441,10 @@ class PlanningRound:
             self.explanations[self.name(partition)] = text
 
     def cancel(self, partition: PartitionMetadata, why: str) -> None:
-        """Give up the copies that are not in sync. A new replica that is in sync stays."""
+        """Cancel the added replicas that are not in sync yet, and keep old replicas in their place.
+
+        An added replica that is already in sync stays.
+        """
         returning = sorted(partition.replaced_replicas, key=lambda b: (b in self.dead, b))
         target = []
         for broker_id in partition.target_replicas:
@@ -442,6 +476,7 @@ class PlanningRound:
         )
 
     def record(self, goal: Goal, state: GoalState) -> None:
+        """Add a goal with its new state to the round's command."""
         self.command.goals.append(goal_message(replace(goal, state=state)))
 
 

@@ -1,5 +1,9 @@
 """Checks what an operator asks for, and turns it into goals and commands. Pure.
 
+A *goal* is a stored target for the placement of replicas, such as draining a broker. The controller
+reaches it through partition reassignments (*moves*). To *give up* a replica or folder is to accept
+the loss of records that only it may have.
+
 Each function raises ProtocolError if a part of the request is wrong. Nothing has changed then.
 """
 
@@ -142,14 +146,15 @@ def reassignment_command(
 def add_directories(
     state: ClusterState, disks: DiskReports, command: pb.ReassignPartitions
 ) -> str | None:
-    """Add a directory for each new replica that fits into one.
+    """Choose a log directory for each new replica, and add the choices to `command`.
 
     Returns why a replica does not fit, or None if all fit. A broker that has not reported its disks
     is not checked. Its moves wait for it.
     """
     added: defaultdict[int, list[tuple[pb.Reassignment, int]]] = defaultdict(list)
     for wanted in command.partitions:
-        with suppress(ProtocolError):  # the decision reports it
+        # An unknown partition is reported when the command is applied.
+        with suppress(ProtocolError):
             before = named_partition(state, wanted.partition)
             for broker_id in disks.reports.keys() & {*wanted.target.replicas} - {*before.replicas}:
                 added[broker_id].append((wanted, disks.size_bytes(before)))
@@ -183,8 +188,8 @@ def _lack_of_space(broker_id: int, needed_bytes: int, space: ClusterSpace) -> st
 def give_up_replicas_command(
     state: ClusterState, disks: DiskReports, arguments: moves.Arguments
 ) -> tuple[pb.Command, list[moves.Loss]]:
-    """Return the command that removes a broker's replicas for which moves wait, and what may be
-    lost.
+    """Return the command that removes a broker's replicas although they may have the only copy of
+    some records, and a list of what may be lost. Such replicas block their moves until then.
     """
     broker_id = arguments.broker_id
     if broker_id is None:
@@ -208,8 +213,8 @@ def give_up_replicas_command(
 def give_up_folders_command(
     state: ClusterState, arguments: moves.Arguments
 ) -> tuple[pb.Command, list[moves.Loss]]:
-    """Return the command that gives up the folders that a broker has set aside, and what may be
-    lost.
+    """Return the command that accepts the loss of a broker's set-aside folders, and a list of what
+    may be lost. These are logs that the broker renamed out of use after an unclean election.
     """
     if arguments.broker_id is None:
         raise _invalid_request("give-up needs a broker")

@@ -1,9 +1,13 @@
 """Decides which moves begin next, and which goals end. Pure.
 
-Each round starts from the metadata and the latest reports. It keeps no plan, so there is none that
-a failover, a pause or a user could outdate. Healing plans first, because its partitions lack a
-replica. An operator's new goal is planned in a round too, and a dry run is that round without its
-commit.
+A *move* is the reassignment of one partition, and a *goal* is a stored target such as draining a
+broker. The active controller calls `decide_round` periodically. Each such *round* plans from
+scratch, from the metadata and the brokers' latest disk reports. No plan is kept between rounds, so
+a failover, a pause or a user's change cannot leave a stale plan behind.
+
+*Healing*, the automatic replacement of dead brokers' replicas, plans first, because its partitions
+lack a replica. An operator's new goal is planned in a round too, and a dry run is that round
+without its commit.
 """
 
 from __future__ import annotations
@@ -30,6 +34,8 @@ from ottla.protocol.calls.moves import Progress
 
 @dataclass(frozen=True, slots=True)
 class RoundOutcome:
+    """The result of one planning round: the command to propose, and the status to report."""
+
     command: pb.PursueGoals
     explanations: Mapping[tuple[str, int], str]
     """The explanation of each move of the command, by topic and partition."""
@@ -38,8 +44,12 @@ class RoundOutcome:
     """The progress of each active goal of an operator."""
     moves: Progress
     plan: Sequence[Change]
-    """The moves that the stated goals need."""
+    """The moves needed for the goals that an operator has set in this round.
+
+    A dry run prints them.
+    """
     needs_reports: bool
+    """Whether the controller should keep asking the brokers for disk reports."""
 
     @property
     def has_changes(self) -> bool:
@@ -60,7 +70,8 @@ def decide_round(
     now_ms: int,
     stated: Sequence[Goal] = (),
 ) -> RoundOutcome:
-    """Plan one round, update `history`, and return the outcome. `reports` are by broker id.
+    """Plan one round, update `history`, and return the outcome. `reports` contains the disk reports
+    by broker id, and `stated` the goals that an operator sets in this round.
 
     Raises ProtocolError if one of the `stated` goals is new, and no complete plan for it exists.
     """
@@ -73,20 +84,20 @@ def decide_round(
     history.on_proofs(proofs_by_verifier(current))
     healing = Healing(current)
     status = healing.decide()
-    pursuits = OperatorGoals(current).decide()
-    needs_reports = bool(current.moving or pursuits or healing.needs_reports)
+    goal_plans = OperatorGoals(current).decide()
+    needs_reports = bool(current.moving or goal_plans or healing.needs_reports)
     history.on_reports_needed(is_asking=needs_reports)
 
-    requested = [pursuit for pursuit in pursuits if pursuit.goal in stated]
+    requested = [goal_plan for goal_plan in goal_plans if goal_plan.goal in stated]
     _check_new_goals(state, requested)
-    changes = {change for pursuit in requested for _, change in pursuit.planned}
+    changes = {change for goal_plan in requested for _, change in goal_plan.planned}
     delays = MoveDelays(current)
     delays.explain(current.moving)
     return RoundOutcome(
         command=current.command,
         explanations=current.explanations,
         healing=status,
-        goals={pursuit.goal: pursuit.progress(current) for pursuit in pursuits},
+        goals={goal_plan.goal: goal_plan.progress(current) for goal_plan in goal_plans},
         moves=progress_of(current, current.moving, delays),
         plan=sorted(changes, key=lambda change: (change.topic, change.index)),
         needs_reports=needs_reports,
@@ -95,6 +106,6 @@ def decide_round(
 
 def _check_new_goals(state: ClusterState, requested: Sequence[GoalPlan]) -> None:
     active = {replace(goal, rate=None) for goal in state.active_goals()}
-    for pursuit in requested:
-        if pursuit.refusal is not None and replace(pursuit.goal, rate=None) not in active:
-            raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, str(pursuit.refusal))
+    for goal_plan in requested:
+        if goal_plan.refusal is not None and replace(goal_plan.goal, rate=None) not in active:
+            raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, str(goal_plan.refusal))

@@ -1,4 +1,8 @@
-"""How much each disk may receive, and which disk receives which new replica. Pure."""
+"""How much each disk may receive, and which disk receives which new replica. Pure.
+
+The planner of partition reassignments (*moves*) uses this module, with the disk reports that
+brokers send. Several log directories can share one file system, which is one `Disk`.
+"""
 
 from __future__ import annotations
 
@@ -18,12 +22,15 @@ OVERHEAD_SHARE: Final = 0.1
 """The share of a disk that is set aside for indexes and for the reserve of the file system."""
 
 SpaceLimit: TypeAlias = Callable[[Sequence[pb.DiskSpace]], int]
-"""Returns how many bytes moves may add to one disk. Below level 30, it receives all disks of a
-broker, because the controller cannot choose among them."""
+"""A function that returns how many bytes moves may add to one disk.
+
+Below `metadata.version` 30, it receives all disks of a broker, because the controller cannot choose
+among them.
+"""
 
 
 def percent_limit(percent_max: int) -> SpaceLimit:
-    """Return healing's limit, which fills a disk up to `percent_max`."""
+    """Return the limit for automatic healing, which fills a disk up to `percent_max` percent."""
 
     def limit(disks: Sequence[pb.DiskSpace]) -> int:
         return min(
@@ -49,7 +56,7 @@ class Disk:
     """A file system of a broker that accepts new logs."""
 
     spaces: Sequence[pb.DiskSpace]
-    """The argument for a `SpaceLimit`."""
+    """The broker's reports about this disk's space, in the form that a `SpaceLimit` takes."""
     log_counts: Counter[Uuid]
     """The number of logs in each of the disk's directories that accepts new logs."""
     log_bytes: int = 0
@@ -64,7 +71,7 @@ class Disk:
     def add(self, size_bytes: int) -> Uuid:
         """Count a new replica, and return the id of its directory.
 
-        The id is empty below level 30.
+        The id is empty below `metadata.version` 30.
         """
         directory_id = min(self.log_counts, key=self.log_counts.__getitem__)
         self.log_counts[directory_id] += 1
@@ -73,7 +80,8 @@ class Disk:
 
 
 class ClusterSpace:
-    """The disks of all brokers, once the replicas of `partitions` have caught up.
+    """The free space on all brokers' disks, less what the replicas of `partitions` still have to
+    copy.
 
     `barred` are directories that receive nothing, whatever their reports say. Cordoned directories
     receive nothing either.
@@ -147,9 +155,9 @@ class ClusterSpace:
     def choose(self, broker_id: int, sizes: Sequence[int], limit: SpaceLimit) -> list[Disk | None]:
         """Return a disk for each new replica of a broker, or None for a replica that does not fit.
 
-        The replicas are not counted against the disks. Logs grow, so the disks share the replicas
-        in proportion to their free space. If a replica then does not fit, each replica gets the
-        disk that it fills best.
+        This method reserves no space; `Disk.add` does that. Logs grow, so the disks share the
+        replicas in proportion to their free space. If a replica then does not fit, the choice is
+        repeated, and each replica gets the fullest disk on which it fits.
         """
         disks = self.usable.get(broker_id, [])
         shared = _pack(disks, sizes, limit, lambda free, log_count: free // (1 + log_count))

@@ -1,10 +1,11 @@
 """Cordoned log directories, which keep their replicas and receive no new ones (KIP-1066). Pure.
 
-A broker's own run-time setting `cordoned.log.dirs` names them by path. The setting needs level 31
-(rules.py), so decisions below that level are not affected.
+A broker's own run-time setting `cordoned.log.dirs` lists their paths. The setting needs
+`metadata.version` 31 (metadata/rules.py), so decisions below that version are not affected.
 
-A registration has the paths of the broker's online directories, unless the broker has registered
-below level 30. The broker also applies the setting itself, whichever directory a move has planned.
+The controller matches the setting against the paths in the broker's registration. A registration
+from below version 30 has no paths. The broker also enforces the setting itself, even if the
+controller has chosen a cordoned directory for a new replica.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ def cordoned_brokers(state: ClusterState) -> frozenset[int]:
 
 
 def uncordon_step(broker_id: int) -> Step:
-    """Return the step that lets a broker receive replicas again."""
+    """Return the advice to an operator that lets a broker receive replicas again."""
     words = ("config", "unset", CORDONED_LOG_DIRS.name, "--broker", broker_id)
     return command_step(f"uncordon broker {broker_id} with {{}}", *words)
 

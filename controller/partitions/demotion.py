@@ -1,9 +1,10 @@
 """Demoted brokers, which lead a partition only if no other in-sync replica can.
 
 A broker is demoted while its own run-time setting `ottla.broker.demoted` is true. The setting needs
-level 27 (rules.py), so elections below that level are not affected.
+`metadata.version` 27 (metadata/rules.py), so elections below that version are not affected.
 
-In the same way, `ottla.broker.drained` marks a broker that receives no new replicas (level 28).
+In the same way, `ottla.broker.drained` marks a broker that receives no new replicas (from version
+28 on).
 """
 
 from __future__ import annotations

@@ -14,13 +14,15 @@ Pure. `elect` tries the steps below in order, and the first step that finds a le
 
 ELR (KIP-966): while fewer than min(min.insync.replicas, |replicas|) members are in sync, the high
 watermark stops advancing. A member that was in sync at that moment has all committed records. It
-stays eligible until its disk loses something. Members that may have lost data are *last-known*. The
-one with the highest (last epoch, log end offset) has whatever any of them has, since the logs of
-one leader epoch are prefixes of each other (SAFETY.md, rules 1 and 2).
+stays eligible until its broker may have lost data. Members that may have lost data are
+*last-known*. The last-known member with the highest (last epoch, log end offset) has every
+committed record that any of them still has, since the logs of one leader epoch are prefixes of each
+other (SAFETY.md, rules 1 and 2).
 
-A last-known member whose directory is missing has not returned (rule 21). Step 5 tolerates one such
-member beside others that have returned, so that a replaced disk needs no command. A member that
-reports an unreadable log counts in the same way.
+A last-known member that restarts without its log directory is treated as still absent, because the
+disk may only be unmounted (rule 21). Step 5 proceeds anyway if exactly one member is in that state
+and others have returned. A single replaced disk therefore needs no action by an operator. A member
+that reports an unreadable log is treated like one without its directory.
 
 Steps 1 to 4 skip a *demoted* broker if they have another choice (demotion.py).
 
@@ -28,11 +30,13 @@ A replica that its broker cannot serve (*offline*) is never elected. A replica w
 leaves the ISR, and so gives up the leadership, as soon as another member has space. If no member
 has space, it stays and serves what it has (rule 9).
 
-A reassignment ends in the command that brings its last replica into the ISR. From level 29 on, one
-that removes replicas also waits for a proof (removal_commands.py). The leader epoch rises whenever
-a replica is removed. Otherwise a replica could be removed and added again without the leader
-noticing it, since a snapshot of the metadata skips the steps. The leader would then count the
-replica with the position that it had before its log was deleted.
+A reassignment ends in the command that brings its last replica into the ISR. From
+`metadata.version` 29 on, a reassignment that removes replicas also waits until a remaining replica
+has verified that it has their committed records (decisions/removal_commands.py). The leader epoch
+rises whenever a replica is removed. Otherwise a replica could be removed and added again without
+the leader noticing it, since a leader that receives a snapshot of the metadata does not see the
+intermediate changes. The leader would then count the replica with the position that it had before
+its log was deleted.
 """
 
 from __future__ import annotations
@@ -75,7 +79,9 @@ class ElectionBrokers:
         return broker is not None and broker.active
 
     def is_current(self, end: LogEnd) -> bool:
-        """Return whether the report is from the incarnation that is alive now."""
+        """Return whether a reported log end comes from the broker's current process, and that
+        broker is live.
+        """
         broker = self.brokers.get(end.broker_id)
         return broker is not None and broker.active and broker.broker_epoch == end.broker_epoch
 
@@ -101,7 +107,9 @@ class UnavailableReplicas:
 
 @dataclass(frozen=True, slots=True)
 class ElectionRules:
-    """The settings of a topic that affect elections."""
+    """The settings of a topic that affect elections, and the behaviors that depend on the cluster's
+    *level*, its `metadata.version`.
+    """
 
     min_insync_replicas: int
     unclean_allowed: bool
@@ -354,8 +362,9 @@ def _replica_with_longest_log(candidates: Candidates) -> int:
 def with_isr(
     partition: PartitionMetadata, isr: Iterable[int], rules: ElectionRules
 ) -> PartitionMetadata:
-    """Return the partition with a new ISR. Its leader proposed it, the caller has checked it, and
-    the leader stays.
+    """Return the partition with the ISR that its leader has proposed.
+
+    The caller has validated the proposal. The leader does not change.
     """
     members = frozenset(isr)
     ordered = tuple(r for r in partition.replicas if r in members)
@@ -392,8 +401,9 @@ def maybe_complete_reassignment(
 ) -> PartitionMetadata:
     """End the reassignment if the added replicas are in sync.
 
-    Below level 30, all target replicas must be in sync. This is part of the change that brought
-    them in sync (`bump_epochs`).
+    Below `metadata.version` 30, all target replicas must be in sync. The completion is part of the
+    same change that brought the replicas in sync, so the caller must apply `bump_epochs` to the
+    result.
     """
     if not partition.is_reassigning or partition.copying_replicas:
         return partition
@@ -412,8 +422,9 @@ def with_replicas(
     electorate: ElectionBrokers,
     rules: ElectionRules,
 ) -> PartitionMetadata:
-    """Return the partition with other replicas, and with a leader among them (see
-    `bump_epochs`).
+    """Return the partition with a new set of replicas, and with a leader among them.
+
+    The caller must apply `bump_epochs` to the result.
     """
     order = partition.original_order if adding or removing else ()
     changed = replace(

@@ -1,4 +1,7 @@
-"""The settings of healing: run-time values first, then the active controller's file. Pure."""
+"""The settings of *healing*, the automatic replacement of dead brokers' replicas. Pure.
+
+A value that was set at run time overrides the one in the active controller's settings file.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,9 @@ SETTLE_MS: Final = 60_000
 @dataclass(frozen=True, slots=True)
 class HealingPolicy:
     delay_ms: int
+    """How long a broker must be down before it counts as dead."""
     disk_percent_max: int
+    """Healing fills a disk up to this percentage."""
     is_enabled: bool = True
 
     @classmethod

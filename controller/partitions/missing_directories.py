@@ -1,19 +1,23 @@
 """Replicas whose broker has registered without the log directories that held them. Pure.
 
-An empty directory proves nothing (SAFETY.md, rule 21): the disk may be dead, or only not mounted.
-If a broker registers without one of its directories, or with an older copy of one, each of its
-partitions remembers all directories that the broker had (`PartitionMetadata.former_directories`).
-From level 30 on, a replica is exempt if the broker had reported its log in a directory that is
-still there. The partition forgets the directories when:
+An empty log directory does not prove that its data is lost (SAFETY.md, rule 21): the disk may be
+dead, or only not mounted. If a broker registers without one of its directories, or with an older
+copy of one, each of its partitions remembers all directories that the broker had
+(`PartitionMetadata.former_directories`). From `metadata.version` 30 on, a replica is exempt if the
+broker had reported its log in a directory that is still there. The partition forgets the
+directories when:
 
     the replica is in sync again          it has copied the log from a leader
     all of them are back                  the disk is mounted
     the broker reports records in one     the log was not in the missing directory
 
-Until then the replica's log is no reason to elect a leader (elections.py).
+Until then, an election does not trust the log that the replica reports (elections.py).
 
-A directory is an older copy if its mark has a broker epoch below `marked_epoch`. A missing
-directory is back only with the mark that it had, because an older copy gets a new mark by its use.
+Each log directory has a *mark*, a file in which the broker stores its broker epoch at every start.
+A directory is an older copy, such as a restored backup, if its mark is below the registration's
+`marked_epoch`. A missing directory counts as back only if it has the mark that it had when it went
+missing. A newer mark is not enough, because an older copy also gets a newer mark once the broker
+has used it.
 """
 
 from __future__ import annotations
@@ -53,9 +57,9 @@ def mounts_of(
 ) -> tuple[DirectoryMount, ...]:
     """Return `BrokerRegistration.mounts` for a broker that registers with these directories.
 
-    A replaced disk and a forgotten mount both result in a new directory. Only after a forgotten
-    mount is that directory on a file system which is mounted further up than the path's earlier
-    one.
+    A replaced disk and a forgotten mount both result in a new directory. The mount point tells them
+    apart. If the disk at /data/1 is not mounted, the new directory is on a parent file system, such
+    as /. The mount is then recorded as missing.
     """
     earlier = _mounts_by_path(before)
     known_ids = () if before is None else before.directory_ids
@@ -78,8 +82,8 @@ def offline_mounts_of(
 ) -> tuple[DirectoryMount, ...]:
     """Return `BrokerRegistration.offline_mounts` for a broker that cannot use these paths.
 
-    A failed disk is often unmounted next, so its mount point must outlast the failure. A path that
-    has left log.dirs is forgotten.
+    A failed disk is often unmounted next, so its mount point is remembered, to detect the missing
+    mount later. A path that has left log.dirs is forgotten.
     """
     return tuple(mount for path, mount in _mounts_by_path(before).items() if path in offline_paths)
 
@@ -91,8 +95,9 @@ def with_directories(
     directories: Sequence[pb.DirectoryReport],
     stored: ReplicaDirectory | None = None,
 ) -> PartitionMetadata:
-    """Return the partition after a broker has reported `directories`, with the same epochs.
-    `before` is the broker's previous registration, and `stored` the directory of its replica.
+    """Return the partition with `former_directories` updated for a broker that registers with
+    `directories`. The partition's epochs are not raised. `before` is the broker's previous
+    registration, and `stored` the directory of its replica.
     """
     reported = {directory.directory_id: directory for directory in directories}
     former = [entry for entry in partition.former_directories if entry.broker_id == broker_id]
@@ -122,7 +127,8 @@ def with_directories(
 def has_returned_intact(
     partition: PartitionMetadata, broker_id: int, directories: Sequence[pb.DirectoryReport]
 ) -> bool:
-    """Return whether a last-known member has all committed records again.
+    """Return whether a last-known member (a replica suspected of having lost data) turns out to
+    have all committed records.
 
     The member was eligible when its directories went missing, and they are back as they were. The
     high watermark has not moved since then, or the replica would not be a last-known member.
@@ -143,8 +149,9 @@ def has_returned_intact(
 def with_log_found_in(
     partition: PartitionMetadata, broker_id: int, directory_id: Uuid
 ) -> PartitionMetadata:
-    """Return the partition after a broker has reported records in a directory, with the same
-    epochs.
+    """Return the partition after a broker has reported that its log is in a directory that it has
+    had all along. The log was then not on the missing disk, so the broker's `former_directories`
+    are dropped. The partition's epochs are not raised.
     """
     if FormerDirectory(broker_id, directory_id) not in partition.former_directories:
         return partition

@@ -1,7 +1,7 @@
-"""Finds the throttle of 0 that pauses a move. Pure.
+"""Finds the replication throttle of 0 bytes per second that pauses a reassignment (a *move*). Pure.
 
-The controller knows only the rates that are set at run time. Brokers report a rate from their file
-themselves (broker/replication/throttle.py).
+The controller knows only the rates that are set at run time. If the rate comes from a broker's
+settings file, that broker reports the pause itself (broker/replication/throttle.py).
 """
 
 from __future__ import annotations

@@ -1,14 +1,16 @@
 """Places the replicas of new partitions evenly on brokers and racks.
 
 The idea comes from Kafka's StripedReplicaPlacer. The live brokers form a ring in which the racks
-take turns. The seed determines the order. The leader of each partition is the next broker in the
-ring. The other replicas are chosen by walking on from there, always from the racks that the
-partition uses least so far. After each full turn of the ring, the walk starts one broker further
-on, so that different brokers share the load of a dead one. Fenced brokers are used only if there
-are not enough live ones, and never as the first replica.
+alternate. The seed determines the order. The leader of each partition is the next broker in the
+ring. The other replicas are chosen by continuing around the ring (the *walk*), preferring the racks
+that the partition uses least so far. After every broker has become a leader once, the walk skips
+one more broker. A leader's partitions thus have different followers, which share its load if it
+dies. Fenced brokers are used only if there are not enough live ones, and never as the first
+replica.
 
-`place_replicas` is only this walk, and applies below level 29. `place_evenly` also counts what each
-broker has of the topic, so that racks of different sizes and added partitions get even shares too.
+`place_replicas` uses only this walk, and applies below `metadata.version` 29. `place_evenly` also
+counts how many of the topic's replicas each broker has, so that racks of different sizes and added
+partitions get even shares too.
 
 Pure, and the same on every controller, because it uses only integer arithmetic on the seed.
 """
@@ -24,7 +26,10 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 _MASK: Final = 2**64 - 1
 _PASSES_MAX: Final = 3
-"""How often all new followers are checked for a better broker. It bounds the work of a decision."""
+"""The most passes that `_with_even_followers` makes over the new partitions.
+
+It bounds the time that one command takes.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +85,8 @@ def place_evenly(
             range(step, step + len(live)),
             key=lambda n: leader_counts[live[n % len(live)].broker_id],
         )
-        # The shift changes only after a full turn. Each turn then gives equal racks equal shares.
+        # The shift changes only after a full cycle through the ring. Within each cycle, racks of
+        # equal size then get equal shares.
         shift = (len(existing) + number) // len(live)
         layout.append(
             _choose_replicas(live, _rotated(fenced, step), position, shift, replication_factor)
@@ -108,7 +114,7 @@ def _rings(
     brokers: Sequence[UsableBroker], replication_factor: int, seed: int
 ) -> tuple[list[UsableBroker], list[UsableBroker]]:
     """Return the ring of the live brokers and the ring of the fenced brokers."""
-    # Kafka's words, which programs match.
+    # The message copies Kafka's wording, because client programs match on it.
     refusal = f"Unable to replicate the partition {replication_factor} time(s)"
     if replication_factor > len(brokers):
         raise ProtocolError(
@@ -155,7 +161,9 @@ def _choose_replicas(
 def _with_even_followers(
     layout: list[tuple[int, ...]], existing: Sequence[tuple[int, ...]], live: list[UsableBroker]
 ) -> list[tuple[int, ...]]:
-    """Move followers to brokers with at least two replicas fewer, if the racks stay as spread."""
+    """Even out the replica counts: move a follower to a broker that has at least two replicas
+    fewer, unless that would make the partition's spread over racks worse.
+    """
     racks = {broker.broker_id: broker.rack for broker in live}
     if not layout or len(layout[0]) >= len(live):
         return layout  # every live broker has every partition

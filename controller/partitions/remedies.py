@@ -1,6 +1,7 @@
 """The remedies for brokers that are down, and for partitions without a leader.
 
-Pure. Brokers and the controller both use them, so that they give the same advice.
+A *remedy* is a list of steps that an operator should take, as `ottla doctor` and error messages
+print them. Pure. Brokers and the controller both use them, so that they give the same advice.
 """
 
 from __future__ import annotations
@@ -16,10 +17,11 @@ from ottla.core.health.steps import Action, Step, command_step, manual_step
 def emptying_steps(
     state: ClusterState, broker_ids: Collection[int], verb: str, condition: str
 ) -> list[Step]:
-    """Return the alternative that runs `ottla broker VERB`, where `verb` is drain or remove.
+    """Return the steps of an alternative remedy, which applies under `condition`. They run `ottla
+    broker VERB`, where `verb` is drain or remove.
 
-    The command is refused unless other brokers can receive the replicas, so it may follow a step
-    that adds brokers.
+    The command is refused unless other brokers can receive the replicas, so a step that adds
+    brokers comes first if there are too few.
     """
     emptied = set(broker_ids)
     receivers = set(filter(state.is_active, state.brokers)) - drained_brokers(state) - emptied
@@ -50,11 +52,12 @@ def leaderless_steps(
     *repair: Step,
     failed: Collection[int] = (),
 ) -> list[Step]:
-    """Return the remedy for partitions without a leader. Each comes with the name of its topic.
+    """Return the remedy for partitions without a leader. `partitions` contains (topic name,
+    partition) pairs.
 
-    The remedy first names what restores a leader without a loss: a start of the brokers that are
-    down, or else `repair`. An unclean election is last. It needs a live replica that is not
-    on one of the `failed` brokers, whose disk has failed.
+    The remedy first lists the steps that restore a leader without losing records: starting the
+    brokers that are down, or else the `repair` steps. An unclean election is last. It needs a live
+    replica that is not on one of the `failed` brokers, whose disk has failed.
     """
     down: set[int] = set()
     without_candidate: set[int] = set()
