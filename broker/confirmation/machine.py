@@ -215,18 +215,19 @@ class ConfirmationMachine:
     ) -> Verdict:
         reports = {peer_id: report for peer_id, report in outcomes.items() if report is not None}
         is_alone = not reports and bool(brokers.keys() - {self._node_id})
+        silent = (
+            self._silent_broker_ids(brokers, patience_ms) - outcomes.keys() - self._declared_dead
+        )
+        last_reports = filter(None, map(self.report_of, silent))
         return Verdict(
             self._node_id,
             offset,
             reports,
             dead=frozenset(outcomes.keys() - reports.keys()),
-            silent=frozenset(
-                self._silent_broker_ids(brokers, patience_ms)
-                - outcomes.keys()
-                - self._declared_dead
-            ),
+            silent=frozenset(silent),
             is_survivor=is_alone or 2 * len(reports) < len(self._unfenced_peer_ids(brokers)),
             is_cut_off=self.is_cut_off(brokers, offset, patience_ms),
+            is_behind_silent_broker=any(report.offset > offset for report in last_reports),
         )
 
     def _unfenced_peer_ids(self, brokers: Mapping[int, BrokerRegistration]) -> set[int]:

@@ -67,6 +67,8 @@ class Verdict:
     """Whether another broker reports this broker as fenced, or more brokers are silent than
     respond.
     """
+    is_behind_silent_broker: bool = False
+    """Whether a broker in `silent` reported newer metadata before it fell silent."""
 
     # ---- one partition
 
@@ -118,6 +120,21 @@ class Verdict:
         """Whether this broker is not cut off, and no responding broker has newer metadata."""
         is_behind = any(report.offset > self.offset for report in self.reports.values())
         return not (self.is_cut_off or is_behind)
+
+    @property
+    def is_outnumbered(self) -> bool:
+        """Whether most other brokers are silent, including the fenced ones.
+
+        Old metadata cannot show that a fenced broker has rejoined the cluster.
+        """
+        return len(self.silent) > len(self.reports) + len(self.dead)
+
+    @property
+    def confirms_absence(self) -> bool:
+        """Whether this broker may report that a topic or a partition does not exist."""
+        return self.is_metadata_current and not (
+            self.is_outnumbered or self.is_behind_silent_broker
+        )
 
     @property
     def fenced_by(self) -> int | None:

@@ -38,3 +38,8 @@ def test_a_wrong_response_appears_only_with_the_planted_fault(name: str) -> None
 
 def test_each_planted_fault_has_a_symptom() -> None:
     assert [one.name for one in RESPONSE_PLANTED] == [f"responses: {name}" for name in SYMPTOMS]
+
+
+def test_a_broker_that_hears_only_one_stale_broker_of_three_denies_no_topic() -> None:
+    (outcome,) = run_each(5, [named("prefix not proven").settings(5)], 1)
+    assert not outcome.violation

@@ -88,7 +88,7 @@ def refer_to_others(
     is_useless = verdict.is_cut_off and not serves_partition
     must_leave = is_useless
     for topic in paced(response.topics):
-        if topic.error_code in _UNKNOWN_TOPIC_CODES and not verdict.is_metadata_current:
+        if topic.error_code in _UNKNOWN_TOPIC_CODES and not verdict.confirms_absence:
             topic.error_code, must_leave = int(ErrorCode.LEADER_NOT_AVAILABLE), True
         for entry in paced(topic.partitions):
             if entry.leader_id != verdict.node_id:

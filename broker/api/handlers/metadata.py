@@ -124,7 +124,7 @@ def handle(
         disconnect_stuck_client(
             context.session, topics, state, isolation_verdict, services.clock.now_ms()
         )
-    if verdict and confirmation and (confirmation.is_refusing or not verdict.is_metadata_current):
+    if verdict and confirmation and (confirmation.is_refusing or not verdict.confirms_absence):
         return _referral_response(services, context, requested, verdict, confirmation.survey)
     if requested.topics is not None:
         missing = _topics_to_create(services, request, context.api_version, requested.topics)
@@ -146,7 +146,7 @@ def _referral_response(
 ) -> MetadataResponse:
     """Return the response of a broker whose metadata may be out of date (discovery/referral.py)."""
     reason = "this broker's metadata may be old, so the client has to ask another broker"
-    if requested.topics is None and not verdict.is_metadata_current:
+    if requested.topics is None and not verdict.confirms_absence:
         raise CloseConnection(reason)  # the response cannot mark a list of all topics as incomplete
     response = _response(services, context, requested, {})
     state = services.metadata.state

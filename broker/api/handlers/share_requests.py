@@ -105,7 +105,7 @@ def _check_topic(services: BrokerServices, may_read: Permission, topic_id: Uuid)
 def _check_leader(services: BrokerServices, verdict: Verdict, key: ShareKey) -> None:
     state = services.metadata.state
     partition = state.partition(key.topic_id, key.index)
-    if partition is None and verdict.is_metadata_current:
+    if partition is None and verdict.confirms_absence:
         return
     if partition is None or not verdict.covers(state, partition, is_read=False):
         raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, UNCONFIRMED)

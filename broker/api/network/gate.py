@@ -24,6 +24,7 @@ import copy
 from collections.abc import Iterator, Set
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, assert_never, cast
 
+from broker.api.configs.resources import TOPIC_TYPE
 from broker.api.discovery.referral import close_after_response
 from broker.api.handlers.spec import CloseConnection, RequestContext
 from broker.api.network.needs import (
@@ -145,7 +146,9 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
                 for partition in _marker_partitions(state, request)
             )
         case ConfirmationNeed.METADATA:
-            is_confirmed = verdict.is_metadata_current
+            is_confirmed = verdict.confirms_absence or (
+                verdict.is_metadata_current and not _may_deny_topic(state, context, request)
+            )
         case ConfirmationNeed.COMMAND:
             is_confirmed = not verdict.is_cut_off
         case (
@@ -169,6 +172,18 @@ def _request_need(
     services: BrokerServices, context: RequestContext, request: AnyRequest
 ) -> ConfirmationNeed:
     return need_of(context.api_key, context.api_version, request, services.metadata.state)
+
+
+def _may_deny_topic(state: ClusterState, context: RequestContext, request: AnyRequest) -> bool:
+    """Return whether a description of topics or of their settings may deny that a topic exists."""
+    if context.api_key is ApiKey.DESCRIBE_TOPIC_PARTITIONS:
+        return not request.topics or any(
+            topic.name not in state.topic_ids for topic in paced(request.topics)
+        )
+    return context.api_key is ApiKey.DESCRIBE_CONFIGS and any(
+        resource.resource_type == TOPIC_TYPE and resource.resource_name not in state.topic_ids
+        for resource in paced(request.resources)
+    )
 
 
 def _coordinating_partitions(
@@ -260,7 +275,7 @@ class _ConfirmedReplicas:
         state = self._metadata.state
         partition = None if topic_id is None else state.partition(topic_id, index)
         if partition is None:
-            is_confirmed = self._verdict.is_metadata_current
+            is_confirmed = self._verdict.confirms_absence
         elif need is ConfirmationNeed.COMMITTED:
             is_confirmed = self._verdict.allows_committed_access(state, partition)
         else:

@@ -62,7 +62,7 @@ def _fenced_brokers_not_counted() -> list[Patch]:
         unfenced = {one: broker for one, broker in brokers.items() if not broker.fenced}
         return real(self, unfenced, *arguments)
 
-    return [(ConfirmationMachine, "is_cut_off", is_cut_off)]
+    return [(ConfirmationMachine, "is_cut_off", is_cut_off), (Verdict, "is_outnumbered", False)]
 
 
 def _light(**weights: Any) -> Callable[[int], Settings]:

@@ -46,7 +46,7 @@ async def serve_reads(context: CallContext, arguments: NoArguments) -> Isolation
             context.session.principal,
         )
         confirmation.declare_silent_brokers_dead()
-    if problem is None and verdict is not None and verdict.is_cut_off:
+    if problem is None and verdict is not None and (verdict.is_cut_off or verdict.is_outnumbered):
         # A broker that is cut off refuses the other requests of `ottla doctor`, as an isolated
         # broker does. This status therefore has to explain the problem.
         cause = (
@@ -73,7 +73,12 @@ def _refusal_reason(broker_id: int, verdict: Verdict | None, state: ClusterState
             f"continued without it; read from broker {other_id}, and repair the network "
             f"between broker {broker_id} and the controllers"
         )
-    if verdict is None or not (verdict.is_cut_off or verdict.waits_for_silent_replica(state)):
+    if verdict is None or not (
+        verdict.is_cut_off
+        or verdict.is_outnumbered
+        or verdict.is_behind_silent_broker
+        or verdict.waits_for_silent_replica(state)
+    ):
         return f"broker {broker_id} is not isolated, so it serves reads already"
     return ""
 

@@ -262,3 +262,49 @@ async def test_waiting_consumers_are_woken_once_when_refusals_begin_and_once_whe
         broker.peers[2] = "responds"
         await asyncio.sleep(60)
         assert changes == [True, False]
+
+
+def fence_with_its_knowledge(broker, *broker_ids):
+    for broker_id in broker_ids:
+        broker.cluster.fence(broker_id)
+    broker.state.adopt(broker.cluster.state.copy())
+    broker.metadata.applied_offset = broker.cluster.index
+
+
+@pytest.mark.parametrize(
+    ("third", "confirms_absence"), [("silent", False), ("responds", True), ("dead", True)]
+)
+@on_virtual_time
+async def test_no_topic_is_denied_while_most_other_brokers_are_silent_even_if_they_are_fenced(
+    third, confirms_absence
+):
+    async with doubting_broker(broker_count=4) as broker:
+        fence_with_its_knowledge(broker, 3, 4)
+        broker.peers = {2: "responds", 3: third, 4: "silent"}
+        served, seconds = await broker.served(is_read=False)
+        assert (served, seconds < 1) == (ALL, True)
+        for _ in range(2):
+            verdict = await broker.confirmation.wait(is_read=True)
+            assert verdict.confirms_absence == confirms_absence
+            assert verdict.is_metadata_current
+            assert not broker.confirmation.is_refusing
+            await lose_patience()
+        broker.confirmation.declare_silent_brokers_dead()
+        assert (await broker.confirmation.wait(is_read=True)).confirms_absence
+
+
+@on_virtual_time
+async def test_no_topic_is_denied_after_a_broker_with_newer_metadata_falls_silent():
+    async with doubting_broker() as broker:
+        fence_with_its_knowledge(broker, 3)
+        broker.cluster.topic("new", (2,))
+        broker.peers[2] = "silent"
+        await lose_patience()
+        broker.cluster.index = broker.metadata.applied_offset  # broker 2 lacks the new topic
+        broker.peers = {2: "responds", 3: "silent"}
+        await lose_patience()
+        verdict = await broker.confirmation.wait(is_read=True)
+        assert (verdict.is_metadata_current, verdict.confirms_absence) == (True, False)
+        assert (await broker.served())[0] == ALL
+        broker.confirmation.declare_silent_brokers_dead()
+        assert (await broker.confirmation.wait(is_read=True)).confirms_absence

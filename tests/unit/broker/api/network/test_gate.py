@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from broker.api.configs.resources import TOPIC_TYPE
 from broker.api.handlers import handlers
 from broker.api.handlers.share_requests import share_request
 from broker.api.handlers.spec import CloseConnection, RequestContext
@@ -238,3 +239,28 @@ async def test_an_isolated_broker_with_a_single_replica_gives_out_the_producer_i
             await request.admit()
         await request.producer_ids.take(lambda: asyncio.sleep(0, (0, 2)))
         await request.admit()
+
+
+@on_virtual_time
+async def test_a_broker_among_silent_fenced_brokers_describes_only_the_topics_that_it_knows():
+    def descriptions(name):
+        resource = SimpleNamespace(resource_type=TOPIC_TYPE, resource_name=name)
+        yield Request(broker, ApiKey.DESCRIBE_CONFIGS, resources=[resource])
+        yield Request(broker, ApiKey.DESCRIBE_TOPIC_PARTITIONS, topics=[SimpleNamespace(name=name)])
+
+    async with doubting_broker(broker_count=4) as broker:
+        broker.cluster.fence(3)
+        broker.cluster.fence(4)
+        broker.state.adopt(broker.cluster.state.copy())
+        broker.metadata.applied_offset = broker.cluster.index
+        await silence(broker, 3, 4)
+        for request in (*descriptions("t"), Request(broker, ApiKey.DESCRIBE_ACLS)):
+            await request.admit()
+        for request in (*descriptions("new"), Request(broker, ApiKey.DESCRIBE_TOPIC_PARTITIONS)):
+            with pytest.raises(CloseConnection):
+                await request.admit()
+        replicas = (await Request(broker, ApiKey.PRODUCE, acks=1).admit()).replicas
+        assert replicas.partition("t", 0) == "t"
+        with pytest.raises(ProtocolError) as refusal:
+            replicas.partition("new", 0)
+        assert refusal.value.code is ErrorCode.NOT_LEADER_OR_FOLLOWER
