@@ -3,6 +3,20 @@
 Every method blocks until the cluster has responded, and retries retriable errors. It raises
 `ProtocolError` if the cluster rejects the request, `NoClusterError` if no broker responds, and
 `DeadlineError` if the time-out has passed.
+
+Most methods delegate to a module of `administration/`. With `validate_only`, a method checks the
+request and changes nothing. Some methods manage features that only Ottla has:
+
+- A *cut-off* ends a user's connections and rejects further logins. A *right* is a permission that
+  ACLs grant.
+- A *move* is a partition reassignment. A *goal* is a stored target for the placement of replicas,
+  such as draining a broker, from which the controller derives moves. *Healing* makes moves
+  automatically, for example to replace a dead broker's replicas.
+- A *level* is a value of `metadata.version`.
+- The *archive* is the folder or bucket with the backups. A *restore point* is one consistent backup
+  in the archive.
+- A *mirror link* copies topics from a *source* cluster into this cluster.
+- A *scrub* is a read of a broker's logs that finds damage on the disk.
 """
 
 from __future__ import annotations
@@ -68,8 +82,8 @@ from ottla.protocol.messages.describe_cluster_response import DescribeClusterRes
 class _LazyModule:
     """A module of this package that is imported at its first use.
 
-    A command needs one or two of these modules. Their codecs together would take a quarter of its
-    start-up time.
+    A command of the CLI needs only one or two of these modules. Importing the message codecs of all
+    of them would take a quarter of the command's start-up time.
     """
 
     def __init__(self, name: str) -> None:
@@ -217,7 +231,9 @@ class Admin(ClientContext):
                 if topic is None or code:
                     failure = protocol_error(code, f"topic '{name}'")
                     if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                        return failure  # producers retry this error, a description does not
+                        # Return the error instead of raising it, because `retry` would retry this
+                        # code for a missing topic.
+                        return failure
                     raise failure
                 descriptions.append(describe_topic(topic))
             return descriptions
@@ -310,7 +326,10 @@ class Admin(ClientContext):
         return self.create_topics([new], validate_only=validate_only)[0]
 
     def purge_topic(self, topic: UndeletableTopic) -> None:
-        """Remove what the cluster keeps of a deleted topic. It cannot be undeleted afterwards."""
+        """Permanently remove the stored data of a deleted topic.
+
+        The topic cannot be undeleted afterwards.
+        """
         self.delete_topic(deleted_name(topic.name, topic.topic_id))
 
     def create_partitions(self, topic: str, total: int) -> None:
@@ -374,10 +393,10 @@ class Admin(ClientContext):
     def describe_quotas(
         self, of: quotas.QuotaEntity
     ) -> list[tuple[quotas.QuotaEntity, dict[str, float]]]:
-        """Return the quotas that are set for any user, client id or address in `of`.
+        """Return the quotas that are set for the user, client id or address in `of`.
 
-        That includes quotas for combinations with others. If `of` is empty, all quotas are
-        returned.
+        The result includes combined quotas, such as the quota of that user with one client id. If
+        `of` is empty, all quotas are returned.
         """
         return quotas.describe_quotas(self._cluster, of)
 
@@ -455,7 +474,11 @@ class Admin(ClientContext):
         return accounts.describe_cut_off(self._cluster, user)
 
     def readmit_user(self, user: str) -> None:
-        """Lift a cut-off. The user's password and certificate work again, but no earlier token."""
+        """Lift a user's cut-off.
+
+        The password and the certificate work again, but tokens from before the cut-off stay
+        invalid.
+        """
         accounts.set_cut_off(self._cluster, user, is_cut_off=False)
 
     def describe_acls(self, wanted: AclFilter | None = None) -> list[Acl]:
@@ -466,7 +489,7 @@ class Admin(ClientContext):
         return acls.describe_acls(self._cluster, wanted or AclFilter())
 
     def create_acls(self, entries: Sequence[Acl]) -> None:
-        """Add access control entries. Those that exist already stay."""
+        """Add access control entries. An entry that exists already is not an error."""
         acls.create_acls(self._cluster, entries)
 
     def delete_acls(self, filters: Sequence[AclFilter]) -> list[Acl]:
@@ -532,8 +555,10 @@ class Admin(ClientContext):
     def list_transactions(
         self, states: Sequence[str] = (), duration_ms: int = -1
     ) -> list[transactions.TransactionListing]:
-        """Return the transactional ids of all brokers. `duration_ms` selects transactions that are
-        open for longer.
+        """Return the transactional ids of all brokers.
+
+        If `duration_ms` is not negative, the result has only transactions that have been open for
+        longer than `duration_ms`.
         """
         return transactions.list_transactions(self._cluster, states, duration_ms)
 
@@ -556,7 +581,8 @@ class Admin(ClientContext):
         """Select the producers whose open transaction is unknown to every coordinator."""
         now_ms = self._options.clock.timestamp_ms()
         hanging = transactions.find_hanging(self._cluster, producers, older_than_ms, now_ms)
-        # The coordinator of a mirrored transaction is at the source.
+        # A transaction in a mirrored topic has its coordinator in the source cluster. It is unknown
+        # to this cluster's coordinators, but does not hang.
         mirrored = {*filter(self.mirror_of, {producer.topic for producer in hanging})}
         return [producer for producer in hanging if producer.topic not in mirrored]
 
@@ -624,7 +650,9 @@ class Admin(ClientContext):
     def give_up_replicas(
         self, broker_id: int, partitions: Sequence[TopicPartition], *, validate_only: bool = False
     ) -> None:
-        """Accept the possible data loss that `move_losses` reports, so that these moves end."""
+        """Accept the possible data loss that `move_losses` reports, so that the waiting moves can
+        finish.
+        """
         moves.give_up(self._cluster, broker_id, partitions, validate_only)
 
     def broker_holdings(self, broker_id: int) -> Holdings:
@@ -739,14 +767,19 @@ class Admin(ClientContext):
         return backup.forget_point(self._cluster, name, validate_only)
 
     def prune_archive(self, *, now: bool = False, validate_only: bool = False) -> int:
-        """Delete the objects that nothing needs, and return their number. With `now`, also those
-        that `undelete_backup` could still bring back."""
+        """Delete the archive's unreferenced objects, and return their number.
+
+        With `now`, also delete the objects that `undelete_backup` could still bring back.
+        """
         return backup.prune(self._cluster, now, validate_only)
 
     def retire_cluster(self, cluster_id: str, *, validate_only: bool = False) -> int:
-        """Delete the restore points of a cluster that is gone, after that cluster's
-        ottla.archive.delete.delay.ms. Its objects stay while this cluster needs them. Returns the
-        number of objects that are deleted at once, which is 0 unless the brokers run 0.3."""
+        """Delete the restore points of a cluster that does not exist any more.
+
+        The deletion is delayed by the retired cluster's ottla.archive.delete.delay.ms. Objects that
+        the connected cluster still needs are kept. Returns the number of objects that are deleted
+        at once, which is 0 unless the brokers run Ottla 0.3.
+        """
         return backup.retire(self._cluster, cluster_id, validate_only)
 
     def preview_retirement(self, cluster_id: str) -> list[str]:
@@ -792,15 +825,18 @@ class Admin(ClientContext):
     def release_restores(
         self, topics: Sequence[str] = (), *, validate_only: bool = False
     ) -> list[str]:
-        """Let retention apply to restored topics, by default to all that are finished. Return their
-        names."""
+        """Let retention apply to restored topics, and return their names.
+
+        Retention is suspended in a restored topic until this call *releases* the topic. By default,
+        all topics whose restore is finished are released.
+        """
         return backup.release(self._cluster, topics, validate_only)
 
     def confirm_clock(self, *, validate_only: bool = False) -> ClusterTime:
         """Accept a jump of the controller's clock, so that retention and expiry follow it at once.
 
-        Returns the cluster's time before the confirmation. Its `jump_ms` is 0 if nothing needed
-        one.
+        Returns the cluster's time before the confirmation. Its `jump_ms` is 0 if there was no jump
+        to confirm.
         """
         return clock.confirm(self._cluster, validate_only)
 
@@ -862,8 +898,8 @@ class Admin(ClientContext):
     ) -> Link:
         """Continue a paused link, and retry the stopped topics among `topics`.
 
-        With `copy_anew`, each stopped topic stays as TOPIC.stopped-ID, and a new copy gets its
-        name.
+        With `copy_anew`, each stopped topic is renamed to TOPIC.stopped-ID, and the link copies the
+        topic again under its original name.
         """
         return mirror.change(self._cluster, "resume", name, topics, validate_only, copy_anew)
 

@@ -33,7 +33,7 @@ __all__ = [
     "ConfigResource",
     "ResourceKind",
     "alter_configs",
-    "altered",  # the first release offered it
+    "altered",  # a module alias that the first release exported
     "describe_configs",
     "describe_own_configs",
 ]
@@ -47,6 +47,7 @@ _SOURCE_NAMES: Final = {
     7: "client metrics",
     8: "group",
 }
+"""The name for each number of Kafka's ConfigSource, which says where a value is set."""
 _DEFAULT_SOURCE: Final = 5
 _RESOURCE_LEVEL_SOURCES: Final = (1, 7, 8)
 _RESOURCES_PER_REQUEST: Final = 200
@@ -118,7 +119,8 @@ def describe_configs(
         response = connection.request(ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse)
         entries: list[ConfigEntry] = []
         for result in response.results:
-            # A chosen broker may not know a new topic yet, so that error is retried.
+            # The broker that the caller chose may not have a new topic in its metadata yet. An
+            # unknown topic is therefore retried with `broker_id`, and final without it.
             if result.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION and broker_id is None:
                 return protocol_error(result.error_code, str(resource))
             check_code(result.error_code, str(resource), result.error_message)
@@ -134,9 +136,10 @@ def describe_configs(
 def describe_own_configs(
     cluster: Cluster, kind: ResourceKind, names: Sequence[str]
 ) -> dict[str, dict[str, str] | None]:
-    """Return the own settings of each topic or group, or None if the user may not describe them.
+    """Return the settings that are set on each topic or group itself, without inherited defaults.
 
-    A topic that does not exist is left out.
+    The value is None if the user may not describe the resource. A topic that does not exist is left
+    out.
     """
     settings: dict[str, dict[str, str] | None] = {}
 

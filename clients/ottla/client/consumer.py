@@ -45,7 +45,7 @@ class Consumer(ClientContext):
     - `auto_commit`: commit the positions every five seconds, before a rebalance and at the end. A
       record counts as read once `poll` is called again or the consumer is closed.
     - `isolation`: with "read_committed", a transaction's records are read only after its commit.
-      Records behind the start of an open transaction have to wait for its end.
+      While a transaction is open, no record after its first offset is returned.
     """
 
     def __init__(

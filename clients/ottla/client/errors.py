@@ -39,7 +39,7 @@ class UnsupportedApiError(ClientError):
 
 
 class DeliveryError(ClientError):
-    """The cluster has not confirmed some of a producer's records."""
+    """Some of a producer's records have failed: the cluster has not acknowledged them."""
 
 
 class TransactionAbortableError(ClientError, ErrorWithAdvice):

@@ -71,7 +71,7 @@ class PartitionDescription:
     isr: tuple[int, ...]
     offline: tuple[int, ...]
     adding_replicas: tuple[int, ...] = ()
-    """The replicas that a move is adding.
+    """The replicas that a reassignment is adding.
 
     Kafka's Metadata does not name them, so `Admin` leaves this empty: see
     `Admin.list_reassignments`.
@@ -210,9 +210,11 @@ class ShareOffset:
 
 @dataclass(frozen=True, slots=True)
 class GroupMetadata:
-    """The group member that commits offsets (KIP-447). By its generation, the coordinator
-    recognises and refuses a member that was replaced. Without a member, only the group's id
-    counts."""
+    """Identifies the group member that commits offsets in a transaction (KIP-447).
+
+    The coordinator uses the generation to reject a member that a rebalance has replaced. With the
+    default generation and member id, only the group is identified.
+    """
 
     group_id: str
     generation_id: int = -1
@@ -224,9 +226,9 @@ class GroupMetadata:
 class QuorumReplica:
     """A voter or an observer of the controller quorum. Unknown values are None.
 
-    `log_end_offset` is exclusive, `lag` is the number of missing entries. The times are wall times
-    in ms: of the replica's last response to the leader, and of its last response when it had the
-    whole log.
+    `log_end_offset` is exclusive, `lag` is the number of missing entries. Both times are wall times
+    in ms. `last_fetch_timestamp_ms` is the replica's last response to the leader.
+    `last_caught_up_timestamp_ms` is its last response at which it had the whole log.
     """
 
     node_id: int

@@ -25,7 +25,7 @@ CLOSED = "the connection was closed"
 
 _LENGTH = struct.Struct(">i")
 _TLS_ALERT = 0x15_03
-"""The first two bytes with which TLS refuses a client that does not use it."""
+"""The first two bytes of a TLS alert, which a TLS port sends to a client that does not use TLS."""
 
 
 class Transport(Protocol):

@@ -62,7 +62,8 @@ WAIT_MS_MAX = 1_000
 """The longest single wait for responses."""
 
 _ACKS: dict[Acks, int] = {"all": -1, 1: 1, 0: 0}
-_RESPONSE_MARGIN_MS = 2_000  # the broker responds by itself when its time-out ends
+# The wait beyond the request's time-out, since the broker normally reports that time-out itself.
+_RESPONSE_MARGIN_MS = 2_000
 
 
 @dataclass(slots=True)
@@ -83,6 +84,9 @@ class Producer(ClientContext):
     - `buffer_bytes`: `send` waits while undelivered records take up more than this.
     - `delivery_seconds`: the limit from the first attempt to the confirmation, all retries
       included.
+
+    `source` is the random generator that chooses partitions for records without a key.
+    `partitioner` maps a key to a partition.
     """
 
     transactional_id: str | None = None
@@ -223,8 +227,8 @@ class Producer(ClientContext):
 
     def _step(self, *, flushing: bool, wait_ms: int) -> None:
         """Send the batches that can be sent, then wait for responses or for the next retry."""
-        # Process the responses that have arrived before `_expire`: any time may have passed between
-        # calls.
+        # First process the responses that have arrived. The application may not have called the
+        # producer for a long time, and `_expire` would treat unread responses as overdue.
         self._collect(0)
         self._expire()
         self._dispatch(flushing=flushing)
@@ -309,13 +313,13 @@ class Producer(ClientContext):
             return
         batch.producer_id, batch.producer_epoch = self._producer
         batch.base_sequence = self._sequences.get(batch.key, 0)
-        # After 2^31 - 1 comes 0.
+        # Sequence numbers wrap around from 2^31 - 1 to 0.
         self._sequences[batch.key] = (batch.base_sequence + batch.count) & 0x7FFFFFFF
 
     def _prepare(self, ready: list[Batch]) -> None:
         """Get a producer id before `ready` is sent, if the producer is idempotent and has none.
 
-        After a retriable error, the batches are retried.
+        If this raises a retriable error, `_dispatch` schedules the batches for a retry.
         """
         if self._acks == -1 and self._producer is None:
             self._producer = self._request_producer_id()
@@ -443,6 +447,6 @@ class Producer(ClientContext):
 
     def _after_failure(self, batch: Batch, error: OttlaError) -> None:
         if batch.base_sequence != NO_SEQUENCE:
-            # The broker may or may not have counted these sequence numbers: start again with a new
-            # producer id.
+            # The broker may or may not have appended the failed batch, so the next sequence number
+            # is unknown. Start again with a new producer id.
             self._producer = None

@@ -69,7 +69,8 @@ def add_voter(
 
     def attempt() -> None:
         response = change.ask(ApiKey.ADD_RAFT_VOTER, request, AddRaftVoterResponse)
-        # The code is the same if the node is a voter with another directory.
+        # After a lost response, DUPLICATE_VOTER may mean that the first attempt succeeded. It may
+        # also mean that the node is a voter with another directory id, so check the id.
         if not (
             change.was_made(response.error_code)
             and _voter_directory_ids(cluster).get(node_id) == directory_id
@@ -96,7 +97,10 @@ def remove_voter(cluster: Cluster, node_id: int, directory_id: Uuid | None) -> N
 
 
 def _voter_directory_ids(cluster: Cluster) -> dict[int, Uuid | None]:
-    """Return the directory id of each voter. The right to change voters includes this read."""
+    """Return the directory id of each voter.
+
+    A user who may change voters may also describe the quorum.
+    """
     return {voter.node_id: voter.directory_id for voter in describe_quorum(cluster).voters}
 
 

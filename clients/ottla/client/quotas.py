@@ -27,8 +27,10 @@ _MATCH_DEFAULT: Final = 1
 
 @dataclass(frozen=True, slots=True)
 class QuotaEntity:
-    """The entity to which a quota applies: a name for each type. The name None stands for every
-    entity of the type that has no quota of its own."""
+    """The entity to which a quota applies, as a name for each type (user, client id or IP address).
+
+    The name None is the default entity: every entity of that type without a quota of its own.
+    """
 
     names: Mapping[str, str | None]
 
@@ -43,7 +45,8 @@ class QuotaEntity:
 def describe_quotas(
     cluster: Cluster, of: QuotaEntity
 ) -> list[tuple[QuotaEntity, dict[str, float]]]:
-    """Return the quotas that apply to the names of `of`, alone or combined with others.
+    """Return the quotas that are set for the names in `of`, including combined quotas such as that
+    of a user with a client id.
 
     If `of` has no names, all quotas are returned.
     """

@@ -26,7 +26,7 @@ class Security:
     - `token`: a bearer token for OAUTHBEARER, or a function that returns one. The function is
       called for each new connection, and again before a session ends.
     - `mechanism`: the default is SCRAM-SHA-512 for a password.
-    - `tls`: True trusts the authorities of this machine. For other authorities, or for a
+    - `tls`: True trusts this machine's certificate authorities. For other authorities, or for a
       certificate of the client, pass an SSLContext.
 
     Raises ConfigError if the values contradict each other.
@@ -67,10 +67,12 @@ class Security:
 
 
 def client_context(cafile: str | None = None, *, cadata: str | None = None) -> ssl.SSLContext:
-    """Return Python's default context, without the strict checks that 3.13 has added to it.
+    """Return Python's default TLS context, adjusted to accept the certificates that Kafka's clients
+    do.
 
-    They refuse authorities that lack some extensions. Kafka's clients accept those. They also
-    accept an intermediate authority without its root.
+    The strict checks that Python 3.13 added are off, because they reject certificate authorities
+    that lack some X.509 extensions. An intermediate authority is trusted even without its root
+    certificate.
     """
     context = ssl.create_default_context(cafile=cafile, cadata=cadata)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT

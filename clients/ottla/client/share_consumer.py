@@ -81,7 +81,8 @@ class ShareConsumer(ClientContext):
     def poll(
         self, timeout_seconds: float = 1.0, max_records: int = MAX_RECORDS
     ) -> list[ShareRecord]:
-        """Commit, then acquire at most `max_records` records. Return none after the time-out.
+        """Send the pending acknowledgements, then acquire at most `max_records` records. Return
+        none after the time-out.
 
         If a broker does not respond, the call may take longer. Raises ClientError if a record of
         the last call is not acknowledged.

@@ -117,7 +117,8 @@ class TransactionalProducer(Producer):
             if self._state.phase in (Phase.IN_TRANSACTION, Phase.ABORTABLE_ERROR):
                 self.abort()
         except OttlaError as failure:
-            # The coordinator aborts the transaction after its time-out.
+            # Only report the failure, since the coordinator aborts the transaction after its
+            # time-out anyway.
             self._options.on_retry(f"aborting at the end failed: {sentence(failure)}")
         finally:
             self._requests.close()
@@ -134,7 +135,7 @@ class TransactionalProducer(Producer):
         self._state.enter(Phase.READY)
 
     def begin(self) -> None:
-        """Begin a transaction. The first records or offsets send the first request."""
+        """Begin a transaction. No request is sent until the transaction has records or offsets."""
         self._state.require(Phase.READY)
         self._state.enter(Phase.IN_TRANSACTION)
 
@@ -253,8 +254,11 @@ class TransactionalProducer(Producer):
         self._set_identity(identity)
 
     def _set_identity(self, identity: ProducerIdentity) -> None:
-        """Continue as `identity`. With a new epoch, sequence numbers begin at 0 and no renewal is
-        needed."""
+        """Use this producer id and epoch from here on.
+
+        If they differ from the previous identity, sequence numbers restart at 0, and a pending
+        epoch bump becomes unnecessary.
+        """
         if identity != self._identity:
             self._sequences.clear()
             self._must_bump_epoch = False
@@ -292,8 +296,9 @@ class TransactionalProducer(Producer):
         try:
             self._requests.add_partitions(self._require_identity(), new)
         except OttlaError as error:
-            # The coordinator may have added the partitions all the same, or there may be no
-            # transaction to end.
+            # The coordinator may or may not have added the partitions. If this was the
+            # transaction's first request, there may be no transaction for EndTxn to end. Bump the
+            # epoch instead, which aborts any open transaction.
             self._must_bump_epoch = not self._is_started
             if self._cluster.may_retry(error):
                 raise
@@ -311,7 +316,8 @@ class TransactionalProducer(Producer):
         return min(connection.version_of(ApiKey.PRODUCE), PRODUCE_VERSION_CLASSIC)
 
     def _after_failure(self, batch: Batch, error: OttlaError) -> None:
-        # The broker may or may not have counted these sequence numbers.
+        # The broker may or may not have appended the failed batch, so the next sequence number is
+        # unknown. A new epoch restarts the numbers at 0.
         self._must_bump_epoch |= batch.base_sequence != NO_SEQUENCE
         self._state.fail(meaning_of_lost_records(error))
 

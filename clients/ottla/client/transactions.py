@@ -114,7 +114,9 @@ def list_transactions(
             check_code(response.error_code, f"the transactions of broker {broker_id}")
             for state in response.transaction_states:
                 if duration_ms >= 0 and state.transaction_state in _CLOSED_STATES:
-                    continue  # the broker compares only the start time
+                    # The broker's filter compares only the start time, so it also returns finished
+                    # transactions.
+                    continue
                 listings[state.transactional_id] = TransactionListing(
                     state.transactional_id, broker_id, state.producer_id, state.transaction_state
                 )
@@ -236,7 +238,8 @@ def _transactional_ids_by_producer(cluster: Cluster) -> dict[int, str]:
 
 def has_hidden_owner(cluster: Cluster, producer_id: int) -> bool:
     """Return whether the producer has a transactional id that the user may not describe.
-    `find_hanging` then reports its transaction, even if the coordinator will end it.
+    `find_hanging` cannot see such an id. It reports the producer's transaction as hanging, even if
+    the coordinator will end the transaction.
     """
 
     def ask() -> bool:

@@ -1,6 +1,8 @@
-"""Administers user groups, cuts users off, and changes the caller's own password.
+"""Administers groups of users, cuts users off, and changes the caller's own password.
 
-These are Ottla's own calls (`ottla.protocol.calls.user`).
+A *cut-off* ends a user's connections and rejects the user's logins until it is lifted. An *account*
+is a user's groups and cut-off state. Kafka has no requests for these features, so this module sends
+Ottla's own admin requests, the *calls* of `ottla.protocol.calls.user`.
 """
 
 from __future__ import annotations
@@ -69,9 +71,9 @@ def set_cut_off(cluster: Cluster, name: str, *, is_cut_off: bool) -> list[int]:
 
 
 def describe_cut_off(cluster: Cluster, name: str) -> CutOffEffect | None:
-    """Return the effect of cutting off a user, summed over the brokers.
+    """Return how many connections and console sessions a user's cut-off ended on all brokers.
 
-    Returns None if a broker does not know the effect or does not respond.
+    Returns None if a broker does not have these numbers or does not respond.
     """
     effects = []
     try:
@@ -84,7 +86,8 @@ def describe_cut_off(cluster: Cluster, name: str) -> CutOffEffect | None:
         return None
     return CutOffEffect(
         sum(effect.connections for effect in effects),
-        # every broker has a copy of a session
+        # Every broker has a copy of each console session, so a sum would count a session several
+        # times.
         max((effect.sessions for effect in effects), default=0),
         tuple(sorted({user for effect in effects for user in effect.similar_users})),
     )
@@ -93,7 +96,8 @@ def describe_cut_off(cluster: Cluster, name: str) -> CutOffEffect | None:
 def change_password(cluster: Cluster, name: str, current: str, new: str) -> None:
     if not new:
         raise ConfigError("the password is empty")
-    # This also keeps the current password from a broker that would mistake it for a setting.
+    # Check the broker's support before sending the current password. A broker without this call
+    # would mistake the password for the value of a setting.
     accounts = describe_accounts(cluster, [name])
     if not accounts:
         raise UnsupportedApiError(_UNSUPPORTED_MESSAGE)

@@ -1,4 +1,9 @@
-"""Sends the admin calls for backups and restores (`ottla.protocol.calls.backup`)."""
+"""Sends the admin calls for backups and restores (`ottla.protocol.calls.backup`).
+
+A *call* is an admin request that only Ottla has. The *archive* is the folder or bucket with the
+backups, and a *restore point* is one consistent backup in it. The methods of `Admin` that use these
+functions document their arguments and results.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +33,7 @@ T = TypeVar("T")
 WORK_MS_MAX: Final = 3_600_000
 """How long a broker may work on a call that uses the archive's store.
 
-A new restore point waits for all uploads.
+The limit is long because creating a restore point waits until all records are uploaded.
 """
 
 
@@ -71,7 +76,7 @@ def retire(cluster: Cluster, cluster_id: str, validate_only: bool) -> int:
 def preview_retirement(cluster: Cluster, cluster_id: str) -> list[str]:
     selection = Selection(cluster_id=cluster_id, lists_losses=True)
     losses = _call(cluster, table.ARCHIVE_RETIRE, selection)
-    if isinstance(losses, int):  # from a broker of 0.3.0
+    if isinstance(losses, int):  # a broker of 0.3.0 ignores `lists_losses` and returns a count
         return ["The broker does not report what only that cluster has; see 'ottla backup list'."]
     return [*losses]
 
@@ -97,7 +102,10 @@ def _call(
     *,
     broker_id: int | None = None,
 ) -> T:
-    """Call a broker, by default the archive coordinator, which has the lowest id."""
+    """Send a call to `broker_id` once, or by default to the archive coordinator with retries.
+
+    The archive coordinator is the live broker with the lowest id.
+    """
     timeout_ms = None if call.action in (Action.STATUS, Action.PROGRESS) else WORK_MS_MAX
 
     def attempt() -> T | ProtocolError:
@@ -116,7 +124,9 @@ def _call(
             )
         except ProtocolError as error:
             if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
-                return error  # the broker has retried its store already
+                # Return the error so that it is not retried: the broker has already retried its
+                # access to the archive.
+                return error
             raise
 
     result = attempt() if broker_id is not None else cluster.retry(f"backup {call.action}", attempt)
@@ -161,6 +171,7 @@ def _sum_progress(reports: Iterable[TopicProgress]) -> list[TopicProgress]:
 
 
 def _merge_expired(first: Expired | None, second: Expired | None) -> Expired | None:
+    """Add up two brokers' reports of the records that retention will delete in a restored topic."""
     if first is None or second is None:
         return first or second
     return replace(

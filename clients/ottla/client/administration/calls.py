@@ -1,8 +1,12 @@
-"""Sends one of Ottla's own calls (`ottla.protocol.calls.table`) to a broker.
+"""Sends a *call*, an admin request that only Ottla has (`ottla.protocol.calls.table`).
+
+A call has two wire forms. The current form is the request OttlaCall. The *old form* wraps the call
+in one of Kafka's config requests (old_form.py).
 
 The client chooses the form for each connection, so the brokers of a cluster may run different
-releases. It uses the request OttlaCall if the broker offers it and a probe reaches the broker.
-Otherwise it uses the old form (old_form.py).
+releases. It first sends a *probe*, an OttlaCall that does nothing, because a proxy may close the
+connection at an unknown request. The client uses OttlaCall if the broker offers it and the probe
+succeeds. Otherwise it uses the old form.
 """
 
 from __future__ import annotations
@@ -30,10 +34,10 @@ from ottla.protocol.messages.ottla_call_response import OttlaCallResponse
 
 _VERSION: Final = 0
 _rejecting_addresses: Final[deque[Address]] = deque(maxlen=256)
-"""The addresses at which a probe has lost its connection.
+"""The addresses at which the connection broke during a probe, probably because of a proxy.
 
-Every broker also serves every call in the old form, so an entry does no harm if the cause was not a
-proxy.
+Calls to these addresses use the old form. If the connection broke for another reason, the entry
+does no harm, because every broker also serves every call in the old form.
 """
 
 
@@ -53,8 +57,9 @@ def send_call(
 ) -> ResultT:
     """Send a call once, and return its result.
 
-    Raises UnsupportedApiError with the text `if_unknown` if the broker does not know the call.
-    Other errors begin with `subject`, unless the broker's message has it.
+    Raises UnsupportedApiError with the text `if_unknown` if the broker does not know the call. The
+    message of any other error begins with `subject`, unless the broker's message already contains
+    `subject`.
     """
     validate_only = validate_only or not call.changes
     if_unknown = if_unknown or f"the broker at {connection.address} has no call {call.name}"
@@ -114,4 +119,4 @@ def _probe(connection: Connection) -> bool:
     return not _exchange(connection, OttlaCallRequest(PROBE, validate_only=True), None).error_code
 
 
-call = old_form.call  # its place up to 0.5.0
+call = old_form.call  # releases up to 0.5.0 defined `call` in this module

@@ -1,4 +1,9 @@
-"""Sends the call with which an operator confirms a jump of the controller's clock."""
+"""Sends the call with which an operator confirms a jump of the controller's clock.
+
+If the controller's clock jumps ahead, retention and expiry do not follow at once, because a wrong
+clock would delete records. The *call*, an admin request that only Ottla has, declares the new time
+correct.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +15,8 @@ from ottla.protocol.calls.call import NoArguments
 
 
 def confirm(cluster: Cluster, validate_only: bool) -> ClusterTime:
+    """Accept the jump, and return the cluster's time before the confirmation."""
+
     def ask() -> ClusterTime:
         status = send_call(
             cluster.control(),

@@ -1,4 +1,8 @@
-"""The call that lists the deleted topics that can be undeleted."""
+"""Lists the deleted topics that can still be undeleted.
+
+Unlike Kafka, Ottla keeps a deleted topic for a while. The list comes from a *call*, an admin
+request that only Ottla has.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Describes and finalizes the levels of metadata.version (KIP-584)."""
+"""Describes and finalizes the levels of metadata.version (KIP-584).
+
+A *level* is a value of the feature `metadata.version`. Each node supports a range of levels. The
+cluster uses the *finalized* level, which an operator raises after an upgrade.
+"""
 
 from __future__ import annotations
 
@@ -30,8 +34,10 @@ METADATA_VERSION: Final = "metadata.version"
 
 @dataclass(frozen=True, slots=True)
 class BrokerLevels:
-    """The software version and the levels of one broker. `version` is None if the broker does not
-    report it, like those of the first release."""
+    """The software version of one broker, its supported levels, and the finalized level.
+
+    `version` is None if the broker does not report it, as in Ottla's first release.
+    """
 
     version: str | None
     level_min: int

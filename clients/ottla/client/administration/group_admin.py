@@ -84,7 +84,8 @@ def describe_at(link: GroupCoordinatorLink) -> GroupDescription:
         if description is not None:
             return description
     link.check(group.error_code)
-    # The members of Kafka Connect, for example, have assignments of another format.
+    # Decode assignments only for consumers. Other members, such as Kafka Connect's workers, use
+    # another format.
     are_consumers = group.protocol_type == PROTOCOL_TYPE
     return GroupDescription(
         group_id=group.group_id,
@@ -172,7 +173,8 @@ def delete_offsets(cluster: Cluster, group_id: str, partitions: Iterable[TopicPa
                 if code in _ERROR_MESSAGES:
                     return protocol_error(code, subject, _ERROR_MESSAGES[ErrorCode(code)])
                 if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                    return protocol_error(code, subject)  # a retry would not help
+                    # returned, not raised, so it is not retried.
+                    return protocol_error(code, subject)
                 check_code(code, subject)
         return None
 

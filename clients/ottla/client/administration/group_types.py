@@ -25,7 +25,10 @@ _WRONG_GROUP_TYPE_ERRORS = (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_
 
 
 def describe_by_type(link: GroupCoordinatorLink) -> GroupDescription | None:
-    """Describe the group by each type that the broker supports. Returns None if no type fits."""
+    """Describe a group by trying the consumer, share and streams APIs in this order.
+
+    APIs that the broker lacks are skipped. Returns None if the group has none of these types.
+    """
     for describe in (_describe_consumer_group, _describe_share_group, _describe_streams_group):
         try:
             description = describe(link)

@@ -1,7 +1,8 @@
 """Asks a broker whether a list omits entries that the user is not authorized to see.
 
 `ottla.protocol.extensions.hidden` defines the request. Apache Kafka and earlier releases of Ottla
-do not support it. The result is then False.
+do not support it. With such a broker, `ask_whether_hidden` returns None and the other functions
+return False.
 """
 
 from __future__ import annotations
@@ -20,11 +21,15 @@ _UNKNOWN_RESOURCE_ERRORS = (ErrorCode.INVALID_REQUEST, ErrorCode.CLUSTER_AUTHORI
 
 
 def has_hidden_topics(cluster: Cluster) -> bool:
-    """Return whether topics are hidden. The result is False without Describe on the cluster."""
+    """Return whether the cluster has topics that the user may not describe.
+
+    The check itself needs the Describe permission on the cluster. Without it, the result is False.
+    """
     return cluster.retry("checking rights", lambda: hides(cluster.control(), Listing.TOPICS))
 
 
 def has_hidden_offsets(cluster: Cluster, group_id: str, *, is_share: bool) -> bool:
+    """Return whether a group has offsets in topics that the user may not describe."""
     listing = Listing.SHARE_OFFSETS if is_share else Listing.OFFSETS
     link = GroupCoordinatorLink(cluster, group_id)
 

@@ -1,7 +1,8 @@
 """Lets a broker serve reads although it is *isolated*, that is, cut off from its cluster.
 
-Such a broker leaves itself out of its metadata, so these functions use no `Cluster`. They connect
-to addresses directly.
+An isolated broker does not list itself in its Metadata responses, so a `Cluster` could not route a
+request to it. These functions connect to addresses directly, and send the admin request
+`serve-reads`, which only Ottla has.
 """
 
 from __future__ import annotations
@@ -33,7 +34,8 @@ def connected(
 ) -> Iterator[tuple[Connection, IsolationStatus]]:
     """Ask the broker at `address` for its isolation status, and keep the connection open.
 
-    Raises ConnectionLostError, or UnsupportedApiError if this kind of broker is never isolated.
+    Raises ConnectionLostError, or UnsupportedApiError if the broker lacks this feature (Apache
+    Kafka, and Ottla before 0.6).
     """
     for is_last in (False, True):
         with closing(Connection.open(address, options)) as connection:
@@ -42,7 +44,8 @@ def connected(
             except ConnectionLostError:
                 if is_last:
                     raise
-                continue  # a broker closes all connections when its isolation begins
+                # Try once more, because a broker closes all connections when its isolation begins.
+                continue
             yield connection, status
             return
 
@@ -54,12 +57,12 @@ def serve_reads(
 
     Raises OttlaError if there is no such address, or if the broker refuses.
     """
-    misses = []
+    failures = []
     for address in parse_bootstrap(bootstrap):
         try:
             with connected(address, options) as (connection, status):
                 if status.broker_id != broker_id:
-                    misses.append(f"{address} is broker {status.broker_id}")
+                    failures.append(f"{address} is broker {status.broker_id}")
                     continue
                 if status.refusal:
                     raise OttlaError(status.refusal)
@@ -67,9 +70,9 @@ def serve_reads(
                     _call(connection, validate_only=False)
                 return str(address)
         except ConnectionLostError as error:
-            misses.append(f"{address}: {error}")
+            failures.append(f"{address}: {error}")
     raise OttlaError(
-        f"broker {broker_id} responds at no bootstrap address ({'; '.join(misses)}); check "
+        f"broker {broker_id} responds at no bootstrap address ({'; '.join(failures)}); check "
         "that it runs, and that --bootstrap names its address"
     )
 

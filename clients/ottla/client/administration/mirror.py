@@ -1,4 +1,10 @@
-"""Sends the admin calls for mirror links, and compares mirrored topics with their source."""
+"""Sends the admin calls for mirror links, and compares mirrored topics with their source.
+
+A *mirror link* copies topics from a *source* cluster into the connected cluster. A *call* is an
+admin request that only Ottla has (`ottla.protocol.calls.mirror`). A *switch* makes the copies
+writable: by a promotion if they equal the source, or by a failover without the source. A *reversal*
+then lets the former source copy from the promoted cluster.
+"""
 
 from __future__ import annotations
 
@@ -51,9 +57,13 @@ ARGUMENT_CHARACTERS_MAX: Final = 32_767
 WORK_MS_MAX: Final = 120_000
 """How long a broker may work on a call that waits for the source."""
 LIST_CHARACTERS_MAX: Final = 32_000
-"""The most characters of a list in one call. The rest is left for the other arguments."""
+"""The longest JSON list in one call, in characters.
+
+The limit leaves room for the other arguments within ARGUMENT_CHARACTERS_MAX.
+"""
 POLL_MS: Final = 500
 _PENDING: Final = object()
+"""The result of an attempt while the broker is still working on the call."""
 
 
 def ask(
@@ -69,6 +79,8 @@ def ask(
     """Send a mirror call to the broker that `connect` returns, by default to any broker.
 
     `result` is the type that the table of calls declares for the action.
+
+    While the broker responds that it is still working on the call, the call is repeated.
     """
     call = table.CALLS[f"/mirror/{action}"]
     check(call.result == result, "a call has one type of result", call=call.name)
@@ -93,7 +105,8 @@ def ask(
             return _PENDING
         except ProtocolError as error:
             if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
-                raise OttlaError(error.message) from error  # the source has failed
+                # This code means that the source failed; do not retry.
+                raise OttlaError(error.message) from error
             raise
 
     response = _PENDING
@@ -103,6 +116,7 @@ def ask(
 
 
 def _split_into_calls(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
+    """Split `items` into chunks whose JSON fits into one call."""
     start = length = 0
     for index, item in enumerate(items):
         item_length = len(json.dumps([item], default=as_json))
@@ -120,7 +134,9 @@ def links(cluster: Cluster) -> list[Link]:
 
 def define(cluster: Cluster, action: str, request: LinkRequest, validate_only: bool) -> LinkPlan:
     """Create or update a mirror link, and return its plan."""
-    links(cluster)  # a broker without mirroring could log the secret as an unknown setting
+    # First fail with a harmless call if the broker lacks mirroring. Such a broker could log the
+    # request's secret as an unknown setting.
+    links(cluster)
     if action == Action.UPDATE and request.login is not None:
         action = Action.UPDATE_LOGIN
     return ask(cluster, Action(action), request, LinkPlan, validate_only=validate_only)
@@ -160,7 +176,7 @@ def switch(
 
 
 def reverse(cluster: Cluster, request: ReverseRequest, validate_only: bool) -> ReverseReport:
-    links(cluster)  # as in `define`
+    links(cluster)  # As in `define`, do not send a secret to a broker that lacks mirroring
     action = Action.REVERSE_EXCLUDING if request.excluded_topics else Action.REVERSE
     report = ask(cluster, action, request, ReverseReport, validate_only=validate_only)
     if report.obstacles:
@@ -174,6 +190,8 @@ def status(cluster: Cluster, name: str, topics: Sequence[str]) -> LinkStatus:
 
 @dataclass(frozen=True, slots=True)
 class TopicMirror:
+    """The mirroring state of a topic, and the name of the link that copies it."""
+
     state: str
     link: str
 
@@ -217,10 +235,11 @@ def verify(
     patience_ms: int,
     on_progress: Callable[[int, int], None] | None,
 ) -> Verification:
-    """Compare both sides of a link.
+    """Compare a link's topics and group offsets with those of the source cluster.
 
-    Only the records that the source has at the start count, so a growing source cannot delay the
-    end. What the link has yet to copy becomes a difference after `patience_ms`.
+    Only the records that the source has when the comparison starts are compared. Otherwise a
+    growing source could delay the end forever. If the link has not copied something yet, the
+    comparison waits for `patience_ms` and then reports a difference.
     """
     deadline_ms = cluster.now_ms() + patience_ms
 
@@ -257,20 +276,24 @@ def verify(
 def _add_link_differences(
     verification: Verification, latest: LinkStatus, *, is_whole: bool
 ) -> None:
-    """Add the link's own differences that the comparison has not found."""
+    """Add the differences from the link's status that `verification` does not contain yet.
+
+    `is_whole` is true if all topics of the link were compared. Otherwise only differences in
+    records and schemas count as differences, and the others become notes.
+    """
     reported = {*latest.skipped_topics, *(t.name for t in latest.topics if t.state == STOPPED)}
     for difference in latest.differences:
-        is_of_copies = difference.kind in (RECORDS, SCHEMAS)
+        concerns_copied_data = difference.kind in (RECORDS, SCHEMAS)
         if str(difference) in (*verification.differences, *verification.notes) or (
-            is_of_copies and difference.severity == NOTE
+            concerns_copied_data and difference.severity == NOTE
         ):
             continue
         is_reported = (
-            (is_of_copies or difference.kind == TOPICS)
+            (concerns_copied_data or difference.kind == TOPICS)
             and difference.names
             and reported >= {*difference.names}
         )
-        if difference.severity == NOTE or is_reported or not (is_whole or is_of_copies):
+        if difference.severity == NOTE or is_reported or not (is_whole or concerns_copied_data):
             verification.notes.append(str(difference))
         else:
             verification.differences.append(str(difference))
@@ -285,7 +308,7 @@ def _compare_records(
 ) -> None:
     remaining = [*ranges]
     done, total = 0, sum(part.end_offset - part.start_offset for part in remaining)
-    moved_ms = cluster.now_ms()
+    last_progress_ms = cluster.now_ms()
     while remaining:
         current, remaining, done_before = remaining, [], done
         for part, step in _compare_next_parts(cluster, current):
@@ -300,8 +323,8 @@ def _compare_records(
             if on_progress and total:
                 on_progress(done, total)
         if done > done_before:
-            moved_ms = cluster.now_ms()
-        elif cluster.now_ms() - moved_ms >= patience_ms:
+            last_progress_ms = cluster.now_ms()
+        elif cluster.now_ms() - last_progress_ms >= patience_ms:
             break
         else:
             cluster.pause(POLL_MS)
@@ -315,7 +338,10 @@ def _compare_records(
 def _compare_next_parts(
     cluster: Cluster, ranges: Sequence[RecordRange]
 ) -> Iterator[tuple[RecordRange, RecordComparison]]:
-    """Compare the next part of each range. The ranges of a call share their round trips."""
+    """Compare the next part of each range.
+
+    Ranges with the same leader are sent in one call, to save round trips.
+    """
     cluster.retry("looking up leaders", lambda: cluster.refresh({part.topic for part in ranges}))
     by_leader: dict[int, list[RecordRange]] = {}
     for part in ranges:
@@ -324,7 +350,8 @@ def _compare_next_parts(
             by_leader.setdefault(known.leader_id, []).append(part)
     steps: dict[RecordRange, RecordComparison] = {}
     for leader_id, leader_ranges in by_leader.items():
-        # `_compare_next_part` handles a leader that has moved, or whose release lacks this call.
+        # An error may mean that the leader has moved, or that its release lacks this call.
+        # `_compare_next_part` then compares each range separately, with retries.
         with contextlib.suppress(OttlaError):
             connect = partial(cluster.connection, leader_id)
             for chunk in _split_into_calls(leader_ranges):

@@ -1,6 +1,10 @@
 """Sends the admin calls that set placement goals and move replicas.
 
 `ottla.protocol.calls.moves` defines the calls.
+
+A *call* is an admin request that only Ottla has. A *move* is a partition reassignment. A *goal* is
+a stored target for the placement of replicas, such as draining a broker, from which the controller
+derives moves.
 """
 
 from __future__ import annotations
@@ -33,7 +37,7 @@ def has_goals(cluster: Cluster) -> bool:
         return False
     try:
         status(cluster)
-    except UnsupportedApiError:  # Apache Kafka has such levels too
+    except UnsupportedApiError:  # Apache Kafka also has a metadata.version this high, but no goals
         return False
     return True
 
@@ -69,7 +73,9 @@ def reassign(
     rate: int | None,
     validate_only: bool,
 ) -> list[Change]:
-    if len(targets) > PARTITIONS_MAX and not validate_only:  # each call checks only its own part
+    # Many partitions need several calls, and each call validates only its own partitions. Validate
+    # all of them before the first move begins.
+    if len(targets) > PARTITIONS_MAX and not validate_only:
         reassign(cluster, targets, rate, validate_only=True)
     changes: list[Change] = []
     for part in _split_into_calls(
@@ -120,7 +126,9 @@ def _call(
             )
         except ProtocolError as error:
             if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                return error  # final, since the active controller has decided it
+                # Return the error so that it is not retried: it comes from the active controller,
+                # whose metadata is current.
+                return error
             raise
 
     result = cluster.retry("asking the active controller about moves", attempt)

@@ -1,8 +1,10 @@
-"""The client's adapter for calls inside IncrementalAlterConfigs or DescribeConfigs.
+"""Sends Ottla's own admin requests (*calls*) inside IncrementalAlterConfigs or DescribeConfigs.
 
-Brokers up to 0.5.0 know only this form (`ottla.protocol.extensions`). They report
-some conditions only in the text of an error. No other module of the client matches such a text.
-A new call needs nothing here, because `call` carries every family.
+This is the *old form* of a call (`ottla.protocol.extensions`), and the only form that brokers up to
+0.5.0 support. Those brokers report some conditions only in the text of an error message. This is
+the only module of the client that matches such texts.
+
+A new call needs no code here, because the function `call` can send any call by its name.
 """
 
 from __future__ import annotations
@@ -57,7 +59,10 @@ _LISTING_UNSUPPORTED_ERRORS = (
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     ErrorCode.TOPIC_AUTHORIZATION_FAILED,
 )
-"""The errors of brokers that keep no deleted topics, and mistake the listing for a topic."""
+"""The errors from a broker that does not support undeleting.
+
+It treats the reserved name `LISTING` as an ordinary topic.
+"""
 
 
 def send(
@@ -115,7 +120,8 @@ def call(
     ).responses
     if entries and entries[0].error_code:
         message = entries[0].error_message or ""
-        # Some releases check the name of the setting before the name of the broker.
+        # A broker without this call rejects either the resource's name or the setting's name. Which
+        # one it checks first depends on its release.
         if resource in message or f"{setting} cannot be changed" in message:
             raise UnsupportedApiError(if_unknown)
         if reports_pending(message):
@@ -132,7 +138,8 @@ def call(
 def reports_pending(message: str | None) -> bool:
     """Return whether an error message means that the call is still running.
 
-    A newer broker also passes this text on if a broker of 0.5.0 runs the mirror.
+    A newer broker can return this text too: it forwards the error if the mirror runs on a broker of
+    0.5.0.
     """
     return STILL_WORKING in (message or "")
 
@@ -149,11 +156,12 @@ def _describe_users(
     connection: Connection, selection: UserSelection
 ) -> tuple[UserStatus, ...] | None:
     result = _describe(connection, ResourceKind.BROKER, USERS, [*selection.names] or None)
-    # Ottla's own refusal names the resource. Other brokers mistake it for a broker's id.
-    is_foreign = result.error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED and (
+    # A broker that supports this call mentions `USERS` in its authorization error. Any other broker
+    # treats `USERS` as a broker id, so its error only means that the call is unsupported.
+    lacks_call = result.error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED and (
         USERS not in (result.error_message or "")
     )
-    if is_foreign or result.error_code == ErrorCode.INVALID_REQUEST:
+    if lacks_call or result.error_code == ErrorCode.INVALID_REQUEST:
         return None
     check_code(result.error_code, "users", result.error_message)
     texts = [(entry.name, entry.value or "") for entry in result.configs]
@@ -228,4 +236,7 @@ _SPECIAL_FORMS: Final[Mapping[str, Callable[[Connection, Any], Any]]] = {
     table.HIDDEN_CHECK.name: _check_hidden,
     table.REGISTRY_ADDRESS.name: _registry_address,
 }
-"""The calls that have an old form of their own. Each returns None if the broker lacks the call."""
+"""The calls whose old form is not the generic JSON one, with the function that sends each.
+
+A function returns None if the broker lacks the call.
+"""

@@ -33,8 +33,9 @@ def deletable_ends(
 ) -> dict[TopicPartition, int]:
     """Return the high watermarks, below which records can be deleted.
 
-    A new leader with too few in-sync replicas, as on full disks, does not list its high watermark.
-    A fetch then reports it, which needs the right to read the topic.
+    A new leader with too few in-sync replicas, for example because disks are full, does not report
+    its high watermark in ListOffsets. This function then reads the high watermark from a Fetch
+    response, which needs the permission to read the topic.
     """
     latest = list_offsets(
         cluster, dict.fromkeys(partitions, OffsetSpec.LATEST), may_be_unknown=True

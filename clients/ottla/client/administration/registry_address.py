@@ -23,13 +23,16 @@ class RegistryAddress:
     url: str
     """The registry's URL, without a slash at its end."""
     needs_login: bool
-    """Whether to send the client's password or token. If so, the URL has TLS or is on loopback."""
+    """Whether the client must send its password or token to the registry.
+
+    If so, the URL uses TLS or is a loopback address.
+    """
 
 
 def find_registry(cluster: Cluster) -> RegistryAddress:
     """Return the registry of a random broker that responds.
 
-    This needs no right. Raises NoRegistryError.
+    The request needs no permission. Raises NoRegistryError if no broker offers a usable registry.
     """
 
     def attempt() -> RegistryAddress | str:

@@ -1,4 +1,9 @@
-"""Calls to the scrubbers of a cluster's brokers (`ottla.protocol.calls.scrub`)."""
+"""Starts, stops and inspects the scrubs of a cluster's brokers.
+
+A *scrub* is a read of a broker's logs that finds damage on the disk. Each broker has its own
+scrubber, so each *call* (an admin request that only Ottla has) goes to one broker.
+`ottla.protocol.calls.scrub` defines the calls.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +32,8 @@ def on_each(
 ) -> list[ScrubStatus]:
     """Send a scrub action to one broker or to all, and return the status of each.
 
-    A broker that is down or too old has a status with an `error`. The others are still called.
+    `registered` has the ids of all brokers, including fenced ones. A broker that is down or too old
+    gets a status with an `error`, and the other brokers are still called.
     """
     cluster.retry("finding the brokers", lambda: cluster.metadata([]))
     brokers = sorted({*registered, *cluster.brokers})
@@ -61,12 +67,13 @@ def give_up(
 ) -> list[DamagedRange]:
     """Accept the loss of a damaged range of offsets, and return the parts that are lost.
 
-    The first broker that has the damage discards the range on all replicas.
+    The replicas are asked one after the other, the leader first. The first broker that has the
+    damage discards the range on all replicas.
     """
     arguments = Arguments(
         topic=topic, partition=partition, offset=offset, force=force, marker=marker
     )
-    cluster.topics.pop(topic, None)  # its replicas may have moved
+    cluster.topics.pop(topic, None)  # drop the cached metadata: replicas may have moved
     partitions = cluster.topic(topic, wait_ms=1_000).partitions
     if not 0 <= partition < len(partitions):
         raise ProtocolError(

@@ -1,6 +1,7 @@
 """Describes, adds and removes users who authenticate with a password (KIP-554).
 
-Kafka's controller refuses a request that changes two mechanisms of a user, so each has its own.
+Kafka's controller refuses a request that changes two mechanisms of a user, so this module sends one
+request for each SCRAM mechanism.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from ottla.protocol.messages.describe_user_scram_credentials_response import (
 
 @dataclass(frozen=True, slots=True)
 class UserDescription:
-    """A user, and how often the password was hashed for each mechanism that can be used."""
+    """A user, and the password's SCRAM iteration count for each mechanism that the user has."""
 
     name: str
     iterations: Mapping[ScramMechanism, int]
@@ -90,7 +91,8 @@ def set_password(
         request = AlterUserScramCredentialsRequest([], [credential])
         _alter(cluster, Change(cluster, ErrorCode.NONE), request, "setting a password")
     for other in set(ScramMechanism).difference(mechanisms):
-        # Asking first would need the right to describe users, and a broker that is up to date.
+        # Delete the credential without checking that it exists. A check would need the permission
+        # to describe users, and a broker whose metadata is up to date.
         request = AlterUserScramCredentialsRequest([ScramCredentialDeletion(name, other)], [])
         try:
             _alter(cluster, Change(cluster, ErrorCode.NONE), request, "removing the old password")
@@ -111,8 +113,10 @@ def delete_user(cluster: Cluster, name: str) -> None:
 
 
 def is_portable(password: str) -> bool:
-    """Return whether every client can use a password. Some clients change it by SASLprep (RFC 5802)
-    before they hash it, and Kafka's do not.
+    """Return whether a password works with every client.
+
+    Some clients normalize a password with SASLprep (RFC 5802) before they hash it, and Kafka's
+    clients do not. A password is portable if SASLprep neither changes nor rejects it.
     """
     if any(map(stringprep.in_table_d1, password)):  # right-to-left text (RFC 3454, section 6)
         ends = password[0] + password[-1]

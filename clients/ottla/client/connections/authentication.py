@@ -98,7 +98,7 @@ def why_closed(connection: Connection) -> AuthenticationError | None:
     options = replace(connection.options, security=None)
     with suppress(ClientError, DecodeError):
         probe = connection.open(connection.address, options)
-        probe.is_accepted = True  # if the broker closes this connection too, do not ask again
+        probe.is_accepted = True  # prevents `why_closed` from running for the probe too
         try:
             offered = _handshake(probe, PASSWORD_MECHANISM)
         finally:
@@ -182,8 +182,8 @@ def _scram_exchange(sasl_name: str, user: str, password: str) -> Exchange:
 def _bearer_exchange(token: str | Callable[[], str]) -> Exchange:
     """Authenticate with a bearer token (RFC 7628, KIP-255).
 
-    A response that is not empty explains a refusal. The client has to confirm it before the broker
-    ends the exchange.
+    If the broker rejects the token, it responds with the reason. The client must then send one more
+    message, a single separator, before the broker ends the exchange.
     """
     value = token if isinstance(token, str) else token()
     if not value or not value.isascii() or not value.isprintable() or " " in value:

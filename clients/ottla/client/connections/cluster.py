@@ -1,15 +1,19 @@
 """Keeps a client's connections and metadata (brokers, topics and leaders), and retries requests.
 
-Requests that any broker can serve use one *control* connection. Records use separate connections,
-one per broker, so that no request waits behind a long poll.
+Requests that any broker can serve, such as Metadata, use one *control connection*. The broker at
+its other end is the *control broker*. It is an ordinary broker, and unrelated to the cluster's
+controller. Records use separate connections, one per broker, so that no request waits behind a long
+poll.
 
-The control broker may be cut off from its cluster without knowing it. The client compares its view
-with those of other brokers (`witnesses`, `views`), and makes the broker with the newest view its
-control broker. It does so when:
+The control broker may be cut off from its cluster, and keep serving outdated metadata. The client
+therefore sometimes asks other brokers too. Such a broker is a *witness* (witnesses.py), and one
+broker's Metadata response is its *view* (views.py). The broker with the newest view becomes the
+control broker. Metadata is *confirmed* if enough brokers responded to the comparison. The client
+compares views when:
 
 - a leader epoch is lower than one that the client has seen;
-- an operation keeps failing, or the metadata does not explain an error;
-- a decision cannot be undone (`confirm`).
+- an operation keeps failing, or a refresh after an error returns unchanged leader epochs;
+- the caller is about to make a decision that cannot be undone (`confirm`).
 """
 
 from __future__ import annotations
@@ -58,7 +62,7 @@ An earlier switch could lead to a broker that has not applied the client's lates
 
 
 class ClientContext:
-    """A context manager that calls `_finish` at the end."""
+    """The base of the client classes: a context manager that calls `_finish` on exit."""
 
     def __enter__(self) -> Self:
         return self
@@ -146,7 +150,10 @@ class Cluster(ClientContext):
         return self.options.clock.now_ms()
 
     def control(self) -> Connection:
-        """Return a connection to any broker. Raises NoClusterError if no broker responds."""
+        """Return the control connection, and open one to any broker if necessary.
+
+        Raises NoClusterError if no broker responds.
+        """
         if self._control is not None:
             if not self._control.closed:
                 return self._control
@@ -154,7 +161,9 @@ class Cluster(ClientContext):
             self._control = None
         candidates = self._witnesses.order_by_reliability([*self.brokers.values(), *self.bootstrap])
         full_ms = self.options.connect_timeout_ms
-        # A silent broker delays the others only briefly. It gets its full time if they fail too.
+        # Try each address with a short time-out first, so that a broker that hangs delays the
+        # others only briefly. An address that timed out is tried again at the end, with the full
+        # time-out.
         first_ms = min(self._witnesses.step_ms, full_ms) if len(candidates) > 1 else full_ms
         attempts = [(address, first_ms) for address in candidates]
         reasons: dict[Address, str] = {}
@@ -216,10 +225,10 @@ class Cluster(ClientContext):
     def for_brokers(
         self, node_ids: Iterable[int], function: Callable[[int], Result]
     ) -> list[Result]:
-        """Call `function` with each of these different ids. Raises the first error.
+        """Call `function` with each broker id, and return the results. Raises the first error.
 
-        A subclass may run the calls in parallel. Each may therefore use only `connection`, and only
-        with its own id.
+        The ids must be distinct. A subclass may run the calls in parallel. So `function` may use
+        only this object's method `connection`, and only with the id that it received.
         """
         return self._each([*node_ids], function)
 
@@ -227,10 +236,11 @@ class Cluster(ClientContext):
         return [function(item) for item in items]
 
     def fencing_epoch(self, leader_epoch: int) -> int:
-        """Return the current leader epoch to name in a request, given the epoch in the metadata.
+        """Return the value for a request's `current_leader_epoch`, given the epoch in the metadata.
 
         Before Kafka 2.4, the metadata can keep an old epoch during a reassignment. The leader would
-        reject every request that names it (KAFKA-9212).
+        reject every request with that epoch (KAFKA-9212). For such brokers the result is -1, which
+        turns the check off.
         """
         return leader_epoch if self._has_current_epochs else -1
 
@@ -250,8 +260,8 @@ class Cluster(ClientContext):
     def give_up(self, connection: Connection) -> ConnectionLostError:
         """Close a connection whose response is overdue. Return the error to report.
 
-        A control connection to the same broker is closed too, since its requests would wait as
-        long.
+        A control connection to the same broker is closed too, because its requests would probably
+        time out as well.
         """
         connection.close()
         self._witnesses.note_failure(connection.address)
@@ -263,11 +273,14 @@ class Cluster(ClientContext):
     def metadata(
         self, topics: Iterable[str] | None, *, create: bool = False, compare: bool = False
     ) -> MetadataResponse:
-        """Request the metadata of `topics`, or of all for None, once. Update the known brokers.
+        """Request the metadata of `topics` (None for all) without retries, and update `brokers`.
 
         With `create`, the cluster creates missing topics if its settings allow that. With
-        `compare`, the response is the newest of a few brokers, unless they were just compared.
-        Raises UnconfirmedError if leader epochs have fallen and no other broker confirms that.
+        `compare`, a few other brokers are asked too and the newest response is returned. That
+        comparison is skipped if another one has just been made.
+
+        Raises UnconfirmedError if the response has lower leader epochs than the client has seen,
+        and too few other brokers respond to confirm them.
         """
         return self._metadata(topics, create=create, is_suspect=lambda _: compare)
 
@@ -283,13 +296,13 @@ class Cluster(ClientContext):
         )
 
     def confirm(self, topics: Iterable[str] | None = None, *, required: bool = True) -> None:
-        """Compare the metadata of several brokers, and continue with the broker that has the
-        newest.
+        """Compare the metadata of several brokers, and switch to the broker with the newest.
 
-        `topics` limits the comparison, and None means all topics. Call this before reading the
-        facts for a decision that cannot be undone. If `required`, all brokers are asked, and
-        DeadlineError means that no majority responds. Otherwise a few are asked, and none has to
-        respond.
+        Call this before reading the metadata for a decision that cannot be undone. `topics` limits
+        the comparison, and None means all topics.
+
+        If `required` is true, all brokers are asked, and DeadlineError is raised if no majority
+        responds. Otherwise only a few brokers are asked, and it is no error if they do not respond.
         """
         names = None if topics is None else [*topics]
 
@@ -318,7 +331,8 @@ class Cluster(ClientContext):
     def check_leaders(self, topics: Iterable[str]) -> None:
         """Set `stale` if another broker knows newer leaders of these topics.
 
-        A leader that was replaced may report no error.
+        A leader that is cut off from its cluster may not know that it was replaced. It then returns
+        no error that would trigger a refresh.
         """
         sample = self._witnesses.sample(self.brokers.values())
         views = self._witnesses.ask(sample, _metadata_request(topics))
@@ -333,6 +347,11 @@ class Cluster(ClientContext):
         create: bool,
         is_suspect: Callable[[MetadataResponse], bool],
     ) -> MetadataResponse:
+        """Request metadata, and compare it with other brokers' views if it may be outdated.
+
+        `is_suspect` receives the control broker's response, and returns whether to compare it
+        although no leader epoch has fallen.
+        """
         request = _metadata_request(topics)
         view = self._request_metadata(replace(request, allow_auto_topic_creation=create))
         if self._epochs.is_ahead_of(view) or (self._witnesses.is_due and is_suspect(view)):
@@ -345,7 +364,9 @@ class Cluster(ClientContext):
     def _request_metadata(self, request: MetadataRequest) -> MetadataResponse:
         is_first_list = request.topics is None and not self.brokers
         if is_first_list and self._witnesses.has_failed(self.control().address):
-            # An isolated broker refuses a list of all topics, but names the other brokers.
+            # This broker has failed before, so it may be cut off from its cluster. It would then
+            # reject a request for all topics, but still answer a request for no topics. Learn the
+            # addresses of the other brokers first.
             self._adopt_brokers_and_epochs(
                 self.ask(ApiKey.METADATA, _metadata_request([]), MetadataResponse)
             )
@@ -381,9 +402,10 @@ class Cluster(ClientContext):
         self._control = self._witnesses.take(witness)
 
     def _try_another_broker(self) -> None:
-        """Switch to another control broker, unless this one has the newest metadata.
+        """Switch to another control broker, unless the current one has newer metadata than the
+        others.
 
-        The client also stays if no other broker responds.
+        The client also keeps its control broker if no other broker responds.
         """
         if self._control is None or self._control.closed:
             return
@@ -452,7 +474,9 @@ class Cluster(ClientContext):
             raise missing from None
 
     def leader(self, topic: str, partition: int) -> PartitionDescription | None:
-        """Return the known state of a partition, or None if the partition is not known."""
+        """Return the cached description of a partition, including its leader, or None if there is
+        none.
+        """
         known = self.topics.get(topic)
         if known is None or not 0 <= partition < len(known.partitions):
             return None

@@ -42,8 +42,9 @@ SOFTWARE_NAME = "ottla-python"
 SOFTWARE_VERSION = __version__
 
 _REAUTHENTICATE_AT_PERCENT = 85
-"""The share of a session after which a client authenticates again. The rest allows for slow
-networks and clocks.
+"""The percentage of a SASL session's lifetime after which the client authenticates again.
+
+The remaining time is a margin for slow networks and clocks.
 """
 _API_VERSIONS_VERSION = 3  # the first version that names the client's software
 # Higher versions name topics by id, accept several groups in one request, or are for brokers. This
@@ -63,8 +64,8 @@ _VERSION_MAX: dict[ApiKey, int] = {
 _PIPELINED_BYTES_MAX = 64 << 10
 """The most bytes of requests in flight in `request_all`.
 
-A broker may not read while its response waits. The socket buffers must hold the requests in flight,
-or both sides would block in a write.
+A broker may stop reading requests until the client has read a response. If the requests in flight
+did not fit into the socket buffers, both sides would then block in a write.
 """
 _HEADER_BYTES = 15  # with the frame's length, and without the client id
 _LENGTH = Struct(">i")
@@ -100,7 +101,9 @@ class Connection:
         self.features: dict[str, int] = {}
         """The cluster's finalised features and their levels (KIP-584)."""
         self.serves_ottla_call: bool | None = None
-        """Whether the broker serves OttlaCall. None until the first call (administration/calls.py).
+        """Whether the broker serves OttlaCall, the request for Ottla's own admin operations.
+
+        It is None until administration/calls.py has tested this on the connection.
         """
 
     @classmethod
@@ -157,7 +160,7 @@ class Connection:
         response = self.request(
             ApiKey.API_VERSIONS, request, ApiVersionsResponse, version_max=_API_VERSIONS_VERSION
         )
-        self.is_accepted = was_accepted  # ApiVersions needs no login
+        self.is_accepted = was_accepted  # a response to ApiVersions does not prove a login
         return {api.api_key: (api.min_version, api.max_version) for api in response.api_keys}
 
     def request(
@@ -184,7 +187,10 @@ class Connection:
         response_type: type[Response],
         version: int | None = None,
     ) -> list[Response]:
-        """Send each message and return the responses. 64 KiB of requests share one round trip."""
+        """Send all messages and return their responses in order.
+
+        Up to 64 KiB of requests are pipelined.
+        """
         responses: list[Response] = []
         waiting: deque[tuple[Pending, int]] = deque()
         waiting_bytes = 0
@@ -329,11 +335,16 @@ class Connection:
             self._reauthenticate_at_ms = self.options.clock.now_ms() + used_ms
 
     def _close_with_error(self, error: OSError, timeout_ms: int) -> ClientError:
+        """Close the connection after a socket error, and return the error to raise.
+
+        A broker that requires SASL closes the connection at the first request of a client without
+        credentials. If that is the cause, the result is an AuthenticationError.
+        """
         self.close()
         security = self.options.security
         is_anonymous = security is None or security.mechanism is None
-        is_suspect = bool(self._broker_versions) and not self.is_accepted
-        if is_anonymous and is_suspect and isinstance(error, ConnectionError):
+        is_first_request = bool(self._broker_versions) and not self.is_accepted
+        if is_anonymous and is_first_request and isinstance(error, ConnectionError):
             from ottla.client.connections.authentication import why_closed
 
             if (refusal := why_closed(self)) is not None:

@@ -31,9 +31,10 @@ _COORDINATOR_MOVED_ERRORS = frozenset(
 
 
 class GroupCoordinatorLink:
-    """The coordinator of one group or transactional id.
+    """The connection to the coordinator of one group or transactional id.
 
-    It has a connection of its own, since a request to join a group can wait there for a long time.
+    The link does not share the client's other connections, because a JoinGroup request can block a
+    connection for a long time.
     """
 
     def __init__(self, cluster: Cluster, group_id: str, kind: int = GROUP) -> None:
@@ -66,8 +67,12 @@ class GroupCoordinatorLink:
             raise
 
     def check(self, code: int, subject: str | None = None, message: str | None = None) -> None:
-        """Raise the error for `code`, about `subject` or else about the group. If the coordinator
-        has moved, the next request looks it up again. `message` is the broker's text."""
+        """Raise the ProtocolError for `code`, unless the code is 0.
+
+        The error is about `subject`, by default the group, and `message` is the broker's text. If
+        the code means that the coordinator has moved, the next request looks the coordinator up
+        again.
+        """
         if code in _COORDINATOR_MOVED_ERRORS:
             self.forget()
             subject = None

@@ -1,8 +1,8 @@
 """Decides which broker has the newest metadata. A *view* is one broker's Metadata response.
 
 A broker that is cut off from its cluster may keep serving its old metadata, and report itself as
-the leader. Two facts expose it: other brokers report higher leader epochs (KIP-320), and they omit
-it from their list of brokers.
+the leader. The client detects such a broker in two ways: other brokers report higher leader epochs
+(KIP-320), and they omit the cut-off broker from their lists of brokers.
 """
 
 from __future__ import annotations
@@ -39,25 +39,34 @@ class LeaderEpochs:
         self._rejected_since_ms: int | None = None
 
     def is_ahead_of(self, view: MetadataResponse) -> bool:
-        """Return whether `view` has a lower epoch for some partition."""
+        """Return whether `view` is outdated: it has a lower epoch than the stored one for some
+        partition.
+        """
         return any(reported < known for known, reported in self._known_and_reported_epochs(view))
 
     def is_behind(self, view: MetadataResponse) -> bool:
-        """Return whether `view` has a higher epoch for some partition."""
+        """Return whether `view` is newer: it has a higher epoch than the stored one for some
+        partition.
+        """
         return any(reported > known for known, reported in self._known_and_reported_epochs(view))
 
     def equals(self, view: MetadataResponse) -> bool:
-        """Return whether `view` has known partitions, and reports the known epoch for each."""
+        """Return whether `view` reports exactly the stored epochs.
+
+        Only partitions with a stored epoch are compared. Returns False if `view` has no such
+        partition.
+        """
         return {reported == known for known, reported in self._known_and_reported_epochs(view)} == {
             True
         }
 
     def rejects(self, view: MetadataResponse, now_ms: int, *, is_confirmed: bool) -> bool:
-        """Return whether the client should reject this metadata for its lower leader epochs.
+        """Return whether the client should reject `view` because its leader epochs have fallen.
 
-        Epochs fall for good after `ottla recover`, and a lone survivor has no other brokers to
-        confirm that. Lower epochs are therefore accepted if other brokers confirm them, and
-        otherwise after a while.
+        Lower epochs usually mean outdated metadata. But epochs also fall permanently when an
+        operator runs `ottla recover`. The client therefore accepts lower epochs at once if other
+        brokers have confirmed them (`is_confirmed`). If only one broker is left, nobody can confirm
+        them, so the client also accepts them after LOWER_EPOCHS_MS.
         """
         if is_confirmed:
             self._rejected_since_ms = None
@@ -93,8 +102,10 @@ class LeaderEpochs:
 def newest(views: Mapping[Address, MetadataResponse]) -> Address:
     """Return the broker with the newest view, or the first of several with equal views.
 
-    A broker that most views omit loses even with higher epochs: `ottla recover` may have left it
-    behind.
+    A broker that at least half of the views list is preferred, even to a broker with higher epochs.
+    After `ottla recover`, a broker that was left out of the recovered cluster can have higher
+    epochs than the cluster. The next criteria are fewer outdated leader epochs, and then more views
+    that list the broker.
     """
     listed = {address: {*brokers_of(view).values()} for address, view in views.items()}
     listings = Counter(address for addresses in listed.values() for address in addresses)
@@ -104,7 +115,9 @@ def newest(views: Mapping[Address, MetadataResponse]) -> Address:
             highest[key] = max(leader_epoch, highest.get(key, 0))
 
     def rank(address: Address) -> tuple[bool, int, int]:
-        # A bootstrap address may be another name for any of the brokers that it lists.
+        # If a view does not list the address at which it was fetched, that address may be an alias
+        # of any listed broker, as a bootstrap address can be. Use the lowest count among those
+        # brokers.
         names = {address} & listed[address] or listed[address]
         votes = min((listings[name] for name in names), default=0)
         outdated = sum(

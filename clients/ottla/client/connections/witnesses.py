@@ -1,7 +1,12 @@
-"""Asks other brokers for their metadata, so that a client does not depend on one broker's view.
+"""Asks other brokers for their metadata, so that a client does not depend on one broker.
 
-A *witness* is such a broker. It has a connection of its own, since the connection for records may
-be in a long poll. The client waits only briefly for a witness, because it can do without one.
+A client normally gets its metadata from one broker, its *control broker* (cluster.py). That broker
+may be cut off from its cluster. A *witness* is another broker that the client asks for comparison,
+and a *view* is one broker's Metadata response. A *routine comparison* asks only a small sample of
+witnesses.
+
+Each witness has a separate connection, since the connection for records may be in a long poll. The
+client waits only briefly for a witness, because it can continue without the response.
 """
 
 from __future__ import annotations
@@ -21,20 +26,24 @@ Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 SHORT_CONNECT_TIMEOUT_MS: Final = 500
-"""The time-out for each step of a new connection, while another broker could serve instead."""
+"""The connect time-out that is used while another broker could serve instead.
+
+It applies separately to each *step* of opening a connection, such as the TCP connect and the
+ApiVersions request.
+"""
 SAMPLE_SIZE: Final = 2
 """How many other brokers a routine comparison of metadata asks.
 
-Two can outvote the client's control broker.
+Two witnesses form a majority against an outdated control broker.
 """
 _COMPARISON_INTERVAL_MS: Final = 1_000
 """The shortest time between two routine comparisons."""
 _RESPONSE_TIMEOUT_FACTOR: Final = 4
-"""A response may take this many times as long as a step of a connection."""
+"""The time-out for a witness's response, as a multiple of `Witnesses.step_ms`."""
 _SAMPLE_ROTATION_MS: Final = 30_000
-"""How long the same brokers are used for comparisons.
+"""How long routine comparisons use the same sample of brokers.
 
-They change because all of them may be cut off together with the control broker.
+The sample rotates, because all its brokers may be cut off together with the control broker.
 """
 _FAILED_BROKER_BACKOFF_MS: Final = 10_000
 """How long routine comparisons leave out a broker that has failed."""
@@ -66,9 +75,9 @@ class Witnesses:
         """When each address last failed, in the order of the failures."""
         self._compared_ms: int | None = None
         self.step_ms = SHORT_CONNECT_TIMEOUT_MS
-        """The wait for each step of a new connection while another broker could serve instead.
+        """The current short connect time-out (see SHORT_CONNECT_TIMEOUT_MS).
 
-        It is longer on a slow network.
+        It grows on a slow network.
         """
 
     @property
@@ -91,6 +100,7 @@ class Witnesses:
         self._failed_ms[address] = self._options.clock.now_ms()
 
     def has_failed(self, address: Address) -> bool:
+        """Return whether a failure is recorded for this address."""
         return address in self._failed_ms
 
     def order_by_reliability(self, addresses: Iterable[Address]) -> list[Address]:
@@ -122,11 +132,17 @@ class Witnesses:
         asks_all: bool,
         prefers_others: bool,
     ) -> tuple[Address, MetadataResponse, list[Address]]:
-        """Compare `own`, the view of the broker at `control`, with those of a sample or of all.
+        """Compare the control broker's view with the views of other brokers.
 
-        Returns the broker with the newest view, that view, and an empty list if it is confirmed.
-        Otherwise the list has the brokers that are missing for a majority. The `known` addresses
-        are asked if `own` names no other broker. With `prefers_others`, an equal view wins.
+        `control` is the control broker's address, and `own` is that broker's response to `request`.
+        With `asks_all`, all other brokers in that view are asked, and otherwise only a sample. If
+        the view lists fewer than two brokers, the addresses in `known` are used instead. If views
+        are equally new, the control broker is chosen, or a witness with `prefers_others`.
+
+        Returns the broker with the newest view, that view, and a list of absent brokers. The list
+        is empty if enough brokers responded: a majority with `asks_all`, and otherwise at most
+        SAMPLE_SIZE. If too few responded, it has the brokers that the newest view lists and that
+        supplied no view.
         """
         named = [*brokers_of(own).values()]
         if len(named) < 2:
@@ -149,7 +165,7 @@ class Witnesses:
         needed = majority if asks_all else min(majority, SAMPLE_SIZE)
         if len(listed) < 2 or len(listed) - len(absent) >= needed:
             return best, views[best], []
-        if asks_all:  # the absent brokers may only be slow
+        if asks_all:  # The absent brokers may only be slow, so wait longer next time
             self.step_ms = min(2 * self.step_ms, self._options.connect_timeout_ms)
         return best, views[best], absent
 
@@ -158,7 +174,8 @@ class Witnesses:
     ) -> dict[Address, MetadataResponse]:
         """Return the views of the witnesses that respond.
 
-        The connections stay open until a call does not need them.
+        Their connections stay open for the next call. Connections to brokers that are not in
+        `addresses` are closed.
         """
         for address in self._connections.keys() - addresses:
             self._connections.pop(address).close()
@@ -185,7 +202,9 @@ class Witnesses:
             if address in self._connections:
                 self._connections.pop(address).close()
             if existing is not None and options.clock.now_ms() - started_ms < step_ms:
-                return self._fetch_metadata(address, request)  # brokers close idle connections
+                # An existing connection failed quickly, so the broker may have closed it as idle.
+                # Retry on a new connection.
+                return self._fetch_metadata(address, request)
             self.note_failure(address)
             return None
         self._failed_ms.pop(address, None)

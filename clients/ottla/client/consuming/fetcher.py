@@ -5,8 +5,10 @@ keeps the bytes of at most one response per partition. A partition's position ad
 record that `poll` returns, never before. Records that were fetched and not returned are therefore
 fetched again after a commit and a restart.
 
-A leader that was replaced may not know it. It then returns no new records, and calls later offsets
-out of range. So the fetcher asks other brokers before a reset, and while a partition is idle.
+A leader that is cut off from its cluster may not know that it was replaced. It then returns no new
+records, and responds with OFFSET_OUT_OF_RANGE to offsets that only its successor has. So the
+fetcher checks the leader with other brokers before it resets a position, and periodically while a
+partition is idle.
 """
 
 from __future__ import annotations
@@ -38,13 +40,19 @@ FETCH_WAIT_MS_MAX = 500
 _RESPONSE_MARGIN_MS = 2_000
 _WAIT_MS_MAX = 1_000  # interval at which overdue responses are noticed
 IDLE_CHECK_MS = 15_000  # interval at which the leaders of idle partitions are checked
-FIRST_CHECK_MS = 2_000  # the first metadata comes from one broker, which may be cut off
+# The first check is early, because the first metadata comes from one broker, which may be cut off
+# from its cluster.
+FIRST_CHECK_MS = 2_000
 _SOCKET_CHECK_INTERVAL_MS = (
     10  # checking the sockets for every record would cost more than the record
 )
 
 Unpack = Callable[[memoryview, int, BatchHeader, int], Iterator["Record | ConsumerRecord"]]
-"""Returns the records of the batch at a position. It may leave out those below the given offset."""
+"""A function that decodes one batch.
+
+Its arguments are the data, the batch's byte position, its header, and the first wanted offset. It
+may leave out records below that offset.
+"""
 
 
 def fetch_request(
@@ -145,7 +153,10 @@ class _Partition:
         self.records: Iterator[ConsumerRecord] | None = None
         self.failing_since_ms: int | None = None
         self.damaged_at: int | None = None
-        """The position at which a checksum was wrong. Those records are fetched once more."""
+        """The position at which a batch had a wrong checksum.
+
+        The batch is fetched once more. A second failure at the same position raises DecodeError.
+        """
 
     @property
     def subject(self) -> str:
@@ -155,6 +166,8 @@ class _Partition:
 
 @dataclass(slots=True)
 class _InFlight:
+    """A Fetch request that has no response yet, with the offsets that it requested."""
+
     connection: Connection
     pending: Pending
     offsets: dict[TopicPartition, int]
@@ -168,9 +181,9 @@ class Fetcher:
 
     `reset` is where to continue if an offset no longer exists. If it is None, that is an error.
     With READ_COMMITTED the fetcher returns no record at or above the last stable offset, and none
-    of an aborted transaction. `unpack` replaces the decoding of batches. A `frugal` fetcher returns
-    all buffered records of a partition before it turns to another, and fetches only if none are
-    left.
+    of an aborted transaction. `unpack` replaces the decoding of batches. A `frugal` fetcher does
+    not read ahead: it returns all buffered records of one partition before those of the next, and
+    fetches only when no records are buffered.
     """
 
     def __init__(
@@ -206,7 +219,8 @@ class Fetcher:
     def assign(self, starts: Mapping[TopicPartition, int]) -> None:
         """Replace the assignment; values are offsets or `OffsetSpec`s."""
         for partition in self._partitions.values():
-            # The records refer to the partition, so only a garbage collection would free them.
+            # The generator of records and its partition form a reference cycle. Break it, or the
+            # buffer would stay in memory until a garbage collection.
             partition.records = None
         self._partitions = {key: _Partition(key, start) for key, start in starts.items()}
         self._error = None
@@ -281,7 +295,9 @@ class Fetcher:
         except OttlaError as failure:
             if not records:
                 raise
-            self._error = failure  # the positions have already moved past `records`
+            # Raise the error at the next call. The positions are already past `records`, so raising
+            # now would lose these records.
+            self._error = failure
         return records
 
     def _drain_records_into(self, records: list[ConsumerRecord], max_records: int) -> None:
@@ -443,7 +459,11 @@ class Fetcher:
             self._error, partition.failing_since_ms = deadline_error, None
 
     def _on_out_of_range(self, partitions: list[_Partition], flight: _InFlight) -> None:
-        """Handle OFFSET_OUT_OF_RANGE: reset a position only if other brokers confirm its leader."""
+        """Handle OFFSET_OUT_OF_RANGE, which may come from a leader that was replaced.
+
+        A position is reset if a majority of brokers confirms that the leader is current, or if the
+        position is below the log start offset. Otherwise the fetch is retried.
+        """
         cluster, confirmation_error = self._cluster, None
         try:
             cluster.confirm_once({partition.key[0] for partition in partitions})
@@ -454,7 +474,9 @@ class Fetcher:
             try:
                 if known is None or (known.leader_id, known.leader_epoch) != flight.leaders[key]:
                     raise protocol_error(ErrorCode.NOT_LEADER_OR_FOLLOWER, partition.subject)
-                # No successor could bring back deleted records, so a lone survivor may skip them.
+                # Too few brokers confirmed the leader. If the offset is below the log start offset,
+                # its records are deleted and a newer leader would not have them either, so the
+                # reset is safe. For any other offset, retry.
                 if confirmation_error and flight.offsets[key] >= self._list_offset(
                     key, OffsetSpec.EARLIEST
                 ):

@@ -3,8 +3,8 @@
     absent --join, sync--> joined --rebalance, old generation--> absent (same member id)
                            joined --unknown member, fenced-----> absent (new member id)
 
-A member that joins again keeps its id as long as the group may know it. If it took a new id, the
-group would wait in vain for the old one.
+A member that joins again keeps its id as long as the group may know it. With a new id, the
+rebalance would wait for the old member until it timed out.
 
 The calls of the consumer send the heartbeats. If the application makes no call for longer than the
 session time-out, the group removes the member, as if it had died.
@@ -175,7 +175,10 @@ class Membership:
 
     def leave(self) -> None:
         """Leave the group at once, so that the other members need not wait for the session to
-        expire. Errors are only reported."""
+        expire.
+
+        Errors are passed to `on_retry`, and not raised.
+        """
         if self.member_id:
             request = LeaveGroupRequest(
                 self._link.group_id, self.member_id, [MemberIdentity(self.member_id)]
@@ -238,7 +241,7 @@ class Membership:
         return decode_assignment(sync.assignment)
 
     def _assign_partitions(self, join: JoinGroupResponse) -> list[SyncGroupRequestAssignment]:
-        """Return the partitions of all members, which the leader of the group assigns."""
+        """Compute the assignments of all members. Only the leader of the group calls this."""
         subscriptions = {
             member.member_id: decode_subscription(member.metadata) for member in join.members
         }

@@ -1,4 +1,8 @@
-"""Demotes brokers, and reads and sets other flags in the brokers' run-time settings."""
+"""Demotes brokers, and reads and sets other flags in the brokers' run-time settings.
+
+A *demoted* broker keeps its replicas, but leads a partition only if no other in-sync replica can.
+A *flag* is a boolean dynamic setting of a broker, and demotion is one such flag.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,8 @@ if TYPE_CHECKING:
 def set_demoted(
     admin: Admin, broker_id: int, *, demoted: bool, validate_only: bool = False
 ) -> None:
-    """Demote or promote a broker, which may be stopped. The same change moves its leaderships.
+    """Demote a broker, or undo its demotion. The broker need not be running. The controller moves
+    the partition leaderships in the same metadata change.
 
     Raises ProtocolError BROKER_ID_NOT_REGISTERED, or INVALID_REQUEST below metadata.version 27.
     """

@@ -1,4 +1,7 @@
-"""Estimates what a cluster deletes if its time jumps ahead."""
+"""Estimates what retention would delete if the cluster's time jumped ahead.
+
+An operator sees the estimate before confirming a jump of the controller's clock.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +21,12 @@ class Expiry:
     """The data that is older than its retention at a given time."""
 
     records: dict[str, int] = field(default_factory=dict)
-    """Numbers of offsets by topic, the largest first. They include gaps and transaction markers."""
+    """The number of expired offsets of each topic, the largest first.
+
+    The numbers include gaps and transaction markers, so they can exceed the number of records.
+    """
     deleted_topics: list[str] = field(default_factory=list)
+    """The deleted topics that could not be undeleted any more at that time."""
     is_complete: bool = True
     """Whether the estimate covers everything.
 
@@ -30,7 +37,8 @@ class Expiry:
 def expiry_at(admin: Admin, timestamp_ms: int) -> Expiry:
     """Estimate what has expired at `timestamp_ms`.
 
-    This raises no OttlaError, since a user may confirm the time without any right to topics.
+    After an OttlaError, the result is marked as incomplete and nothing is raised. A user who has no
+    permission on any topic must still be able to confirm a clock jump.
     """
     expiry = Expiry(is_complete=False)
     with contextlib.suppress(OttlaError):

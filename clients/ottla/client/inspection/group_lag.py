@@ -1,4 +1,4 @@
-"""Compares the committed offsets of a group with the logs, for its lag and for a reset."""
+"""Computes a group's lag, and the new offsets for a reset, from the bounds of the logs."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ class Logs:
     starts: Mapping[TopicPartition, int]
     ends: Mapping[TopicPartition, int]
     skipped: Mapping[TopicPartition, int] = field(default_factory=dict)
-    """How many offsets at the end of each log do not count as lag (see `lag_of`)."""
+    """How many offsets at the end of each log do not count as lag, such as transaction markers (see
+    `lag_of`).
+    """
 
     def lag(self, partition: TopicPartition, committed: int | None) -> int | None:
         """Return the lag, or None if nothing is committed or the partition does not exist."""

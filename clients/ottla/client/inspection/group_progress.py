@@ -1,7 +1,11 @@
-"""The progress of groups of any type, for the command line, the console and the HTTP API.
+"""Measures the lag of groups of any type, for the CLI, the web console and the HTTP API.
 
-A partition that a member owns, and for which nothing is committed, counts from the start of its
-log. Otherwise a consumer that is stuck before its first commit would look up to date.
+`positions_of` reads a group's members and offsets, with one *row* (`Progress`) for each partition.
+`progress_of` and `lags_of` then compare the rows with the logs, and add the lag and its likely
+*cause*.
+
+If a member owns a partition and the group has committed nothing for it, the lag counts from the
+start of the log. Otherwise a consumer that is stuck before its first commit would look up to date.
 """
 
 from __future__ import annotations
@@ -68,7 +72,7 @@ class Progress:
 class Positions:
     """The members and offsets of a group, as its coordinator reports them.
 
-    Only the rows of a share group have a lag.
+    The coordinator reports a lag only for share groups. For other groups, `progress_of` adds it.
     """
 
     group: GroupDescription
@@ -169,7 +173,8 @@ def _measure_lags(
     *,
     finds_oldest: bool,
 ) -> list[list[Progress]]:
-    # This comes first: in the console, a check of rights may drop the leaders that are looked up.
+    # Call `may_read` before looking up the leaders. In the web console, `may_read` checks
+    # permissions, and that check may discard the cached leaders.
     readable = set(filter(may_read, {row.topic for positions in groups for row in positions.rows}))
     logs, leaderless = bounds_of(
         admin.cluster, {row.key for positions in groups for row in positions.rows}
@@ -199,7 +204,9 @@ def _measure_lags(
             elif row.key in leaderless:
                 rows.append(replace(row, lag=None, cause="no leader"))
             elif row.offset is not None or positions.group.type != "streams":
-                # The topics of one streams task may differ in their number of partitions.
+                # The partition does not exist. Keep its row, except in a streams group without an
+                # offset for it: a task is listed for all its input topics, and some of them may
+                # have fewer partitions.
                 rows.append(row)
         measured.append(rows)
     return measured

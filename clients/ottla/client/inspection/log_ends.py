@@ -2,6 +2,9 @@
 
 Operators check the lag when something is broken. A partition that fails is therefore left out, and
 all others are reported.
+
+A *backlog* is the range of offsets that a group has not read. Its batches are fetched to find the
+oldest unread record, and the offsets that do not count as lag, such as transaction markers.
 """
 
 from __future__ import annotations
@@ -36,7 +39,10 @@ LEADER_MS_MAX: Final = 5_000
 """The time-out for one response of a partition leader."""
 READING_MS_MAX: Final = 3_000
 READING_BYTES_MAX: Final = 32 * 1024 * 1024
-"""No fetch begins after this many bytes, or after READING_MS_MAX. Unread markers count as lag."""
+"""The limit on the bytes that `read_backlogs` fetches. READING_MS_MAX limits its time.
+
+After either limit, no further fetch begins. Transaction markers that were not fetched count as lag.
+"""
 _RETRY_DELAYS_MS: Final = (0, 100, 400)
 """The pause before each attempt. The pauses cover a change of the leader, not an outage."""
 _FETCH_BYTES: Final = 4 * 1024 * 1024
@@ -53,14 +59,14 @@ def bounds_of(
     """
     bounds: dict[TopicPartition, range] = {}
     missing = set(partitions)
-    silent: set[int] = set()
+    unreachable_leaders: set[int] = set()
 
     def ask(by_leader: Mapping[int, list[TopicPartition]], leader_id: int) -> None:
         try:
             starts = _list_offsets(cluster, leader_id, by_leader[leader_id], OffsetSpec.EARLIEST)
             ends = _list_offsets(cluster, leader_id, by_leader[leader_id], OffsetSpec.LATEST)
         except ConnectionLostError:
-            silent.add(leader_id)
+            unreachable_leaders.add(leader_id)
         else:
             bounds.update({key: range(starts[key], ends[key]) for key in starts.keys() & ends})
 
@@ -71,7 +77,11 @@ def bounds_of(
             cluster.pause(pause_ms)
         cluster.retry("looking up leaders", partial(cluster.refresh, {t for t, _ in missing}))
         missing -= {key for key in missing if cluster.leader(*key) is None}
-        by_leader = {k: v for k, v in _group_by_leader(cluster, missing).items() if k not in silent}
+        by_leader = {
+            k: v
+            for k, v in _group_by_leader(cluster, missing).items()
+            if k not in unreachable_leaders
+        }
         if not by_leader:
             break
         cluster.for_brokers(by_leader, partial(ask, by_leader))
@@ -113,12 +123,13 @@ def _list_offsets(
 class Backlog:
     """The batches that were fetched from a group's unread `offsets` of a partition.
 
-    A backlog of at most EXACT_OFFSETS is fetched to its end. Of a larger backlog, only the first
-    records are fetched.
+    A backlog of at most EXACT_OFFSETS offsets is fetched to its end, so that its lag is exact. A
+    larger backlog is fetched only as far as its first records.
     """
 
     offsets: range
     next_offset: int
+    """The offset at which the next fetch begins."""
     skipped: SkippedOffsets = field(default_factory=SkippedOffsets)
     last_stable_offset: int | None = None
     batches: list[tuple[BatchHeader, memoryview]] = field(default_factory=list)
@@ -126,6 +137,7 @@ class Backlog:
 
     @property
     def is_read(self) -> bool:
+        """Whether no further fetch is needed, because enough was fetched or a fetch failed."""
         if self.has_failed or self.next_offset >= self.offsets.stop:
             return True
         return len(self.offsets) > EXACT_OFFSETS and any(

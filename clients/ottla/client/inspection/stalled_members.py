@@ -2,12 +2,15 @@
 
 Such a member sends heartbeats, so its group looks stable. A partition counts as *stalled* if it has
 lag, and if within SILENT_MS no broker has served a fetch of it to the member, and the group has not
-committed it. These cases are no alarm:
+committed it. These cases are not reported:
 
 - A member that fetches nothing but still commits is working through the records in its buffer.
-- The time counts from the group's last change of assignments, if its coordinator knows that.
-- Kafka Streams pauses partitions while it restores state. Share groups assign none exclusively.
-- If a broker does not respond, has just started, or is no Ottla 0.5 broker, nothing is known.
+- The member received the partition recently. The time counts from the group's last change of
+  assignments, if the coordinator has recorded that change.
+- The group belongs to Kafka Streams, which pauses partitions while it restores state. Or it is a
+  share group, in which no member owns a partition alone.
+- A broker does not respond, has just started, or does not report fetch times, which needs Ottla
+  0.5.
 
 A stall stays hidden while another client with the same id on the same host fetches the partition.
 """
@@ -37,14 +40,19 @@ if TYPE_CHECKING:
     from ottla.client.model import GroupDescription, GroupMember
 
 SILENT_MS: Final = 120_000
+"""How long a partition must be neither fetched nor committed before it counts as stalled."""
 SECOND_LOOK_MS: Final = 3_000
+"""The pause before a member that looks stalled is checked a second time."""
 _NAMES_PER_REQUEST: Final = 500
 REMEDY: Final = "read its log, and restart it unless it has paused them on purpose"
 
 
 @dataclass(frozen=True, slots=True)
 class StalledMember:
-    """A member, its stalled partitions, and how long it has fetched none of them at least."""
+    """A member and its stalled partitions.
+
+    The member has fetched none of them for at least `silent_ms`.
+    """
 
     group: GroupDescription
     member: GroupMember
@@ -66,7 +74,7 @@ def stalled_members(
 ) -> list[StalledMember]:
     """Return the stalled members of groups, which are given with their lags.
 
-    If there are suspects, this pauses once and checks them again.
+    If any member looks stalled, this pauses for SECOND_LOOK_MS and checks those partitions again.
     """
     suspects = []
     for group, rows in groups:
@@ -92,9 +100,9 @@ def _find_stalled_members(
     if at_coordinator is None:
         return []
     committed = {
-        (reading.topic, reading.partition)
-        for reading, silence in at_coordinator.items()
-        if silence.commit_ms is not None and silence.commit_ms < SILENT_MS
+        (client_partition.topic, client_partition.partition)
+        for client_partition, idle_times in at_coordinator.items()
+        if idle_times.commit_ms is not None and idle_times.commit_ms < SILENT_MS
     }
     uncommitted = lagging - committed
     members = [member for member in members if not uncommitted.isdisjoint(member.partitions)]
@@ -121,11 +129,19 @@ def _find_stalled_members(
 def _fetch_activity_report(
     cluster: Cluster, broker_id: int, group: GroupDescription, members: Iterable[GroupMember]
 ) -> dict[ClientPartition, ConsumerIdleTimes] | None:
-    """Return one broker's report on all partitions of the members, or None if it is incomplete."""
-    readings = [_activity_key(member, key) for member in members for key in member.partitions]
+    """Ask one broker how long ago each of the members' partitions was fetched and committed.
+
+    Returns None if the broker does not report on all partitions.
+    """
+    client_partitions = [
+        _activity_key(member, key) for member in members for key in member.partitions
+    ]
     report = {}
-    for at in range(0, len(readings), _NAMES_PER_REQUEST):
-        names = [reading.entry_name for reading in readings[at : at + _NAMES_PER_REQUEST]]
+    for at in range(0, len(client_partitions), _NAMES_PER_REQUEST):
+        names = [
+            client_partition.entry_name
+            for client_partition in client_partitions[at : at + _NAMES_PER_REQUEST]
+        ]
         resource = DescribeConfigsResource(ResourceKind.GROUP, group.group_id, names)
         try:
             response = cluster.connection(broker_id).request(
@@ -134,9 +150,9 @@ def _fetch_activity_report(
         except OttlaError:
             return None
         for entry in (entry for result in response.results for entry in result.configs):
-            if entry.value and (reading := ClientPartition.named(entry.name)):
-                report[reading] = ConsumerIdleTimes.decode(entry.value)
-    return report if report.keys() >= {*readings} else None
+            if entry.value and (client_partition := ClientPartition.named(entry.name)):
+                report[client_partition] = ConsumerIdleTimes.decode(entry.value)
+    return report if report.keys() >= {*client_partitions} else None
 
 
 def _activity_key(member: GroupMember, key: TopicPartition) -> ClientPartition:

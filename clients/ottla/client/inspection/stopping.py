@@ -1,4 +1,9 @@
-"""Collects the input of `ottla.core.health.ok_to_stop` with requests that every release has."""
+"""Checks whether a node can be stopped safely, for example during a rolling restart.
+
+This module collects the cluster's state, with requests that every release supports.
+`ottla.core.health.ok_to_stop` evaluates the state, and returns an *obstacle* for each reason not to
+stop the node.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +31,7 @@ _HIDDEN_TOPICS_OBSTACLE = Obstacle(
 
 
 def find_obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
-    """Return the present reasons against stopping a node with all brokers of its machine.
+    """Return the current reasons not to stop a node together with all brokers on the same machine.
 
     Raises OttlaError if they cannot be determined.
     """
@@ -59,7 +64,8 @@ def find_obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
 def voter_states(quorum: QuorumDescription) -> list[VoterState]:
     """Return the state of each voter.
 
-    Times are compared with the leader's own, since this machine's clock may differ.
+    The age of a voter's last fetch is measured from the newest fetch time in the quorum. The
+    client's clock is not used, because it may differ from the quorum leader's clock.
     """
     now_ms = max((voter.last_fetch_timestamp_ms or 0 for voter in quorum.voters), default=0)
     return [

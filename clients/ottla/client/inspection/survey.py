@@ -1,4 +1,9 @@
-"""Collects the data for health reports: the doctor, the status, ok-to-stop and topic tables."""
+"""Collects the data for health reports, such as `ottla doctor`, `ottla status` and topic tables.
+
+The check whether a node can be stopped (stopping.py) uses these functions too. A *move* is a
+partition reassignment in progress. A replica that a move is adding is expected to be out of sync,
+so the reports must tell it from a replica that lags.
+"""
 
 from __future__ import annotations
 
@@ -75,9 +80,12 @@ def with_moves(
 def _with_move(partition: PartitionDescription, move: OngoingReassignment) -> PartitionDescription:
     adding = {*move.adding}
     if {*move.target} <= {*partition.isr}:
-        # The unfinished replicas of a cancelled move are listed only as being removed.
+        # After a move is cancelled, its new replicas are listed only as being removed. If all
+        # target replicas are in sync, treat the removed replicas that are out of sync as such new
+        # replicas.
         adding |= {*move.removing} - {*partition.isr}
-    # The move and the partition were described at different moments.
+    # The move and the partition were described at different moments, so keep only the replicas that
+    # the partition lists.
     return replace(partition, adding_replicas=tuple(r for r in partition.replicas if r in adding))
 
 
@@ -115,15 +123,15 @@ def eligible_replicas(
     admin: Admin, topics: Sequence[TopicDescription]
 ) -> dict[tuple[str, int], frozenset[int]]:
     """Return the ELR and the last-known ELR of each partition that has no leader (KIP-966)."""
-    waiting = [
+    leaderless_topics = [
         TopicRequest(topic.name)
         for topic in topics
         if any(partition.leader_id is None for partition in topic.partitions)
     ]
     eligible: dict[tuple[str, int], frozenset[int]] = {}
     cursor = None
-    while waiting:
-        request = DescribeTopicPartitionsRequest(waiting, cursor=cursor)
+    while leaderless_topics:
+        request = DescribeTopicPartitionsRequest(leaderless_topics, cursor=cursor)
         api = ApiKey.DESCRIBE_TOPIC_PARTITIONS
         ask = partial(admin.cluster.ask, api, request, DescribeTopicPartitionsResponse)
         response = admin.cluster.retry("describing partitions", ask)

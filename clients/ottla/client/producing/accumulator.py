@@ -33,7 +33,9 @@ from ottla.record.build import RECORD_OVERHEAD_MAX, BatchBuilder, Headers
 from ottla.record.compression import Compression
 
 REQUEST_BYTES = 4 * 1024 * 1024
-"""A request gets no further batch beyond this size. Brokers reject requests that are much larger.
+"""The size limit of a Produce request, which only a single large batch may exceed.
+
+Brokers reject requests that are much larger.
 """
 
 
@@ -227,7 +229,8 @@ class Accumulator:
     def failed(self, batch: Batch) -> None:
         """Remove a failed batch, which must be the first of its partition.
 
-        The later batches of the partition were never sent. They lose their sequence numbers.
+        The later batches of the partition were never sent. Their producer ids and sequence numbers
+        are cleared, so that the producer assigns new ones.
         """
         for later in list(self._queues[batch.key])[1:]:
             later.producer_id, later.producer_epoch = NO_PRODUCER_ID, -1
@@ -279,9 +282,9 @@ def produce_request(
 class Partitioner:
     """Chooses the partition of a record, like Kafka's default partitioner (KIP-480).
 
-    If a record has a key, `for_key` selects one of all partitions by a hash. So all records
-    with one key go to one partition. Records without a key go to a random partition until its batch
-    is closed, and then to another. Partitions without a leader are skipped then.
+    If a record has a key, `for_key` selects one of all partitions by a hash. So all records with
+    one key go to one partition. Records without a key go to a random partition until its batch is
+    closed, and then to another. This random choice skips partitions without a leader.
     """
 
     def __init__(self, source: random.Random, for_key: KeyPartitioner = partition_for_key) -> None:

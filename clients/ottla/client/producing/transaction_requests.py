@@ -5,6 +5,9 @@ partitions           AddPartitionsToTxn, then Produce      Produce 12 alone
 offsets of a group   AddOffsetsToTxn, TxnOffsetCommit 4    TxnOffsetCommit 5 alone
 end                  EndTxn 4, which keeps the epoch       EndTxn 5, which returns the next epoch
 
+The table shows the requests, with their versions, for each value of the cluster's feature
+`transaction.version`. Constants that end in CLASSIC apply to the values 0 and 1.
+
 A ProtocolError has the coordinator's code. Temporary errors are retried until the deadline passes
 (DeadlineError), except where a docstring says otherwise.
 """

@@ -29,6 +29,11 @@ from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 
 
 class Phase(Enum):
+    """A phase of the producer.
+
+    Its value ends the error message for a call that the phase forbids.
+    """
+
     UNINITIALIZED = "has no producer id yet: call init_transactions() first"
     READY = "is in no transaction: call begin() first"
     IN_TRANSACTION = "is in a transaction: commit() or abort() it first"
@@ -84,8 +89,9 @@ def meaning_of_refusal(error: OttlaError) -> ClientError:
 def meaning_of_lost_records(error: OttlaError) -> ClientError:
     """Convert the error of a failed batch into a fatal or abortable error.
 
-    If a partition refuses the producer's epoch, the coordinator may have replaced that epoch after
-    the transaction's time-out. The abort then shows whether the producer is fenced.
+    INVALID_PRODUCER_EPOCH from a partition is only abortable. The coordinator also raises the epoch
+    when a transaction times out, so this error does not prove that another producer has taken over.
+    The response to the abort reveals whether the producer is fenced.
     """
     if isinstance(error, FatalTransactionError | TransactionAbortableError):
         return error
@@ -124,8 +130,11 @@ class TransactionState:
             self.failure = None
 
     def fail(self, failure: ClientError) -> None:
-        """Enter the error phase for an error. Only a fatal error replaces an earlier one, and it is
-        final."""
+        """Enter the error phase that matches `failure`.
+
+        A fatal error replaces an abortable error, and is never replaced itself. An abortable error
+        is recorded only in the phases IN_TRANSACTION and COMMITTING.
+        """
         if self.phase is Phase.FATAL_ERROR:
             return
         if isinstance(failure, FatalTransactionError):

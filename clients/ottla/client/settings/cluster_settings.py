@@ -1,6 +1,7 @@
 """Reads the settings for connecting to a cluster from files, variables and options.
 
-The same names are keys of a file, variables (``OTTLA_TLS_CA``) and options (``--tls-ca``):
+Each setting can be a key in a file (``tls_ca``), an environment variable (``OTTLA_TLS_CA``) or a
+command-line option (``--tls-ca``):
 
     cluster         name of a cluster in clusters.toml; not a key of a file
     bootstrap       HOST:PORT,…
@@ -97,10 +98,11 @@ def from_variables(variables: Mapping[str, str]) -> ClusterSettings:
 
 
 def merged(*layers: ClusterSettings) -> ClusterSettings:
-    """Return each setting from the first layer that has it.
+    """Merge several sources of settings (*layers*). The first layer that has a setting wins.
 
-    A password, token or key is never combined with the user or certificate of an earlier layer,
-    because it belongs to another identity.
+    If a layer has a user or a token file, the credentials of all later layers are ignored. If it
+    has a certificate, the keys of later layers are ignored. Those values would belong to another
+    identity.
     """
     result: dict[str, Any] = {}
     for layer in layers:
@@ -155,12 +157,13 @@ def read_secret(path: str, warn: Callable[[str], None]) -> str:
         text = decode_text(data, path).strip("\n")
     except ConfigError:
         raise ConfigError(f"{path} is not a text file in UTF-8") from None
-    if "\n" in text:  # spaces on the line of the password belong to it
+    if "\n" in text:  # Drop blank lines, but keep spaces around the password, which belong to it
         text = "\n".join(line for line in text.split("\n") if line.strip())
     if not text or "\n" in text or len(data) > SECRET_BYTES_MAX:
         raise ConfigError(f"{path} must contain one line, the password or token")
     if os.name == "posix" and stat.S_ISREG(mode) and mode & (stat.S_IRGRP | stat.S_IROTH):
-        # Kubernetes mounts a secret read-only, and a pod's user can read it only by its group.
+        # Kubernetes mounts a secret read-only, and a pod's user can read it only through the file's
+        # group. Do not warn about such a file.
         is_mounted_secret = not mode & stat.S_IROTH and is_on_read_only_mount(path)
         if not is_mounted_secret:
             warn(f"Others can read {path}; 'chmod 600 {path}' prevents it.")

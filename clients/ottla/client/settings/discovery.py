@@ -1,7 +1,8 @@
 """Finds a cluster on the default ports of this machine, even if its first broker is down.
 
 The default cluster is the one with a broker at port 9092. Ports 9093 and 9094 can belong to it, or
-to an unrelated cluster, such as the other end of a tunnel. The advertised addresses show which.
+to an unrelated cluster, such as the other end of a tunnel. A cluster that responds there is the
+default cluster if one of its brokers advertises port 9092.
 """
 
 from __future__ import annotations
@@ -34,8 +35,12 @@ class Discovered:
 
 
 def discover(addresses: Sequence[str], security: Security | None) -> Discovered | None:
-    """Return the cluster that owns the first of these loopback addresses, or else any that
-    responds. Returns None if none responds, or if an unknown program listens at the first."""
+    """Find a cluster at these loopback addresses.
+
+    Returns the cluster that has a broker at the first address, even if that broker is down.
+    Otherwise returns any cluster that responds. Returns None if no cluster responds, or if an
+    unknown program listens at the first address.
+    """
     unrelated = None
     for address in filter(accepts_connections, addresses):
         seconds = (
@@ -74,7 +79,7 @@ def _fetch_advertised_addresses(
         with Admin(address, timeout_seconds=seconds, security=security) as admin:
             try:
                 brokers = admin.describe_cluster(include_fenced=True).brokers
-            except ValueError:  # the request of Apache Kafka before 4.0 has no such field
+            except ValueError:  # Apache Kafka before 4.0 cannot list fenced brokers
                 brokers = admin.describe_cluster().brokers
     except OttlaError:
         return None

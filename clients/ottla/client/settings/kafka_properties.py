@@ -1,6 +1,8 @@
 """Reads the address, TLS and SASL from the properties file of a Java or librdkafka client.
 
-Other settings are ignored. No error quotes a value, since a lost line end can put a password there.
+The result describes how a mirror *link* connects to the source cluster that it copies. Other
+settings are ignored. No error message quotes a value: if a line break is missing in the file, any
+value can contain the password from the next line.
 """
 
 from __future__ import annotations
@@ -55,7 +57,8 @@ def read_client_properties(path: str) -> tuple[str, SourceSecurity]:
 def _protocol(properties: Mapping[str, str], has_address: bool) -> str:
     """Return the security protocol.
 
-    It is never guessed, which could send a password unencrypted.
+    A file with SASL or TLS settings must set `security.protocol`. A wrong guess could send a
+    password unencrypted.
     """
     is_plain = has_address and not any(name.startswith(("sasl.", "ssl.")) for name in properties)
     protocol = properties.get("security.protocol", "PLAINTEXT" if is_plain else "").upper()
@@ -83,13 +86,17 @@ def _with_sasl(security: SourceSecurity, properties: Mapping[str, str]) -> Sourc
             "write the user's name into sasl.jaas.config or sasl.username; a backslash continues "
             "a line only if no blank follows it"
         )
-    if _CONFIG_PROVIDER_PATTERN.fullmatch(secret):  # a reference to a config provider
+    # A reference to a config provider, such as ${file:...}, is not the password itself.
+    if _CONFIG_PROVIDER_PATTERN.fullmatch(secret):
         secret = ""
     return replace(security, mechanism=mechanism, user=user, secret=secret)
 
 
 def tls_of(given: Mapping[str, str], folder: Path) -> SourceSecurity:
-    """Return the certificates and the key, as PEM. A relative path may also begin in `folder`."""
+    """Return the TLS settings in the properties `given`, with certificates and key as PEM.
+
+    A path that does not exist relative to the working directory is looked up in `folder`.
+    """
 
     def read_first(part: str, password: str, key_password: str | None, *names: str) -> str:
         for name in filter(given.get, names):

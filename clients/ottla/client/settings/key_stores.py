@@ -119,7 +119,11 @@ def _to_pem(label: str, der: bytes) -> str:
 
 
 def _from_pem(text: str, key_password: str | None) -> Store:
-    """Read PEM text. Each block is rewritten, since a properties file loses a value's line ends."""
+    """Read PEM text.
+
+    Each block is wrapped into lines again, since a value from a properties file has lost its line
+    breaks.
+    """
     certificates, key = "", ""
     for block in _PEM_BLOCK_PATTERN.finditer(text):
         label, has_headers = block[1], "Proc-Type:" in block[2]
@@ -136,7 +140,10 @@ def _from_pem(text: str, key_password: str | None) -> Store:
 
 
 def _from_pkcs12(data: bytes, password: str, wants_key: bool) -> Store:
-    """Read PKCS #12. As in Java, a trust store does not trust the authorities in a key's chain."""
+    """Read PKCS #12, as a key store if `wants_key` is true, and otherwise as a trust store.
+
+    As in Java, a trust store omits the certificate authorities that are only part of a key's chain.
+    """
     from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
 
     store = pkcs12.load_pkcs12(data, password.encode() or None)
@@ -221,8 +228,9 @@ def _from_jks(data: bytes, password: str, key_password: str | None) -> Store:
 def _decrypt_jks_key(der: bytes, password: str) -> bytes:
     """Decrypt a key of a JKS file.
 
-    `der` is a sequence of an algorithm and a string. The string has a salt, the key XOR a chain of
-    SHA-1 digests, and a digest that checks the password.
+    `der` is an ASN.1 sequence of an algorithm identifier and an octet string. The string has three
+    parts: a salt, the encrypted key, and a digest that checks the password. The key is encrypted by
+    XOR with a chain of SHA-1 digests of the password and the salt.
     """
 
     def content(element: bytes) -> bytes:

@@ -1,4 +1,4 @@
-"""Explains why OpenSSL cannot load a certificate and its key. Its own errors name no file."""
+"""Explains why OpenSSL cannot load a certificate and its key. OpenSSL's errors name no file."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _CERTIFICATE_PATTERN: Final = re.compile(
     rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----"
 )
 PKCS12: Final = re.compile(rb"\x30(\x80|\x82..|\x83...)\x02\x01\x03", re.DOTALL)
-"""A sequence that begins with the version 3 (RFC 7292, section 4)."""
+"""Matches the start of a PKCS #12 file: an ASN.1 sequence with version 3 (RFC 7292, section 4)."""
 _JKS_MAGIC: Final = b"\xfe\xed\xfe\xed"
 _FILE_BYTES_MAX: Final = 1024 * 1024
 
@@ -26,9 +26,11 @@ def pair_fault(
     if_encrypted: str,
     password: str = "",
 ) -> str:
-    """Return the setting, the file and the cause for an `error` of `load_cert_chain`.
+    """Return a message for an `error` of `load_cert_chain`, with the setting, the file and the
+    cause.
 
-    `names` are the settings of the two files. `if_encrypted` is the remedy for an encrypted key.
+    `names` are the names of the settings for the certificate file and the key file. `if_encrypted`
+    is the advice to add if the key is encrypted.
     """
     key = key or certificate
     contents = []

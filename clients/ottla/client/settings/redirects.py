@@ -1,9 +1,12 @@
-"""Tracks the test clusters that replace the regular cluster of this process.
+"""Tracks the test clusters that temporarily replace the regular cluster of this process.
 
-Each replacement is a *redirect*, and the latest redirect applies.
+A test can point the user's apps (`ottla.app.App`) at a test cluster for the length of a `with`
+block. Each such replacement is a *redirect*. If several are active, the latest one applies. A
+*follower* is an app that is notified when the redirect changes; it has nothing to do with
+replication.
 
-`ottla.testing.redirection` adds them, and apps follow them. The state is here so that neither
-package has to import the other.
+`ottla.testing.redirection` adds the redirects. The state is here so that `ottla.testing` and
+`ottla.app` need not import each other.
 """
 
 from __future__ import annotations
@@ -36,9 +39,13 @@ class Redirect:
     variables: Mapping[str, str | None]
     """The address and the identity, as variables for child processes. None removes a variable."""
     start_offsets: Callable[[], Mapping[str, Sequence[int]]]
-    """Returns `Cluster.start_offsets`. It may block."""
+    """Returns the result of the test cluster's `Cluster.start_offsets`. The call may block."""
     connected: set[object] = field(default_factory=set)
-    """Keeps the apps that use the cluster alive, so that the end of the block disconnects them."""
+    """The apps that are connected to the test cluster.
+
+    These references keep the apps from being garbage-collected before the end of the block
+    disconnects them.
+    """
 
     def applied_to(self, config: Mapping[str, Any]) -> dict[str, Any]:
         """Return an app's settings of librdkafka, with the address and the identity replaced."""
@@ -47,7 +54,7 @@ class Redirect:
             for name, value in config.items()
             if not name.startswith(_CLUSTER_ACCESS_PREFIXES)
         }
-        # With a protocol in the settings, the app ignores the users that variables name.
+        # Always set a protocol. Without one, the app would use the user from environment variables.
         return {**kept, "security.protocol": "PLAINTEXT", **self.access}
 
 
@@ -85,6 +92,7 @@ def regular_variables() -> dict[str, str]:
 
 
 def watch(follower: Follower) -> None:
+    """Register an app, so that it is notified whenever the current redirect changes."""
     _followers[id(follower)] = follower
 
 

@@ -9,9 +9,13 @@ The first of these that is present chooses the cluster:
 
 A command that only shows a cluster's health also accepts another cluster on these ports, and warns.
 
-All other settings come from options, else from variables, else from the client.toml of the folder's
-cluster. A named cluster has its settings in a file, and only options change them: variables can
-belong to another cluster. The client.toml applies also if an address of its cluster was chosen.
+The *folder's cluster* is the local cluster that `ottla up` keeps in `.ottla` or `OTTLA_DATA`. All
+other settings come from command-line options, else from environment variables, else from the
+client.toml of the folder's cluster. That file also applies if the user gave an address of the
+folder's cluster.
+
+A *named cluster* (`--cluster`) has its settings in a file. Only options override them, because the
+environment variables may be meant for another cluster.
 """
 
 from __future__ import annotations
@@ -68,8 +72,9 @@ def find_target(
     variables name. With `check_address`, an `address_conflict` of the folder's cluster raises
     ConfigError.
 
-    A command that `only_shows` uses the cluster that runs in place of the folder's stopped one,
-    unless `data` or OTTLA_DATA names the folder.
+    `only_shows` is true for a command that only displays a cluster's health. If the folder's
+    cluster is stopped and another cluster responds at its addresses, such a command uses the other
+    cluster. It does not if `data` or OTTLA_DATA names the folder.
     """
     from ottla.client.settings.cluster_settings import from_variables, merged
 
@@ -83,7 +88,7 @@ def find_target(
     folder = data or data_folder()
     settings, is_local = choose(options, variables, local_settings(folder), named_cluster)
     may_replace = is_local and only_shows and data is None and not os.environ.get("OTTLA_DATA")
-    # The folder's password is not for another cluster.
+    # Leave out the folder's settings, so that its password is not sent to another cluster.
     if may_replace and (
         replacement := _find_replacement_cluster(folder, merged(options, variables))
     ):
@@ -194,7 +199,8 @@ def address_conflict(folder: Path) -> str | None:
     """Return a message if the folder's cluster is stopped and another program has its address.
 
     Local clusters have the same ports by default, and a copied folder has the same cluster id too.
-    Only the processes show whether a client would reach this folder's cluster.
+    So neither the address nor the id identifies the folder's cluster, and this function checks
+    whether its processes run.
     """
     address = ",".join(filter(discovery.accepts_connections, _addresses_if_stopped(folder)))
     if not address or _has_locked_node(folder):
@@ -221,7 +227,11 @@ def _addresses_if_stopped(folder: Path) -> list[str]:
 
 
 def _has_locked_node(folder: Path) -> bool:
-    """Return whether a node runs that was started by hand or in a container, as its locks show."""
+    """Return whether a running node holds a lock file in the folder.
+
+    This detects nodes that `ottla up` has not recorded, because they were started by hand or in a
+    container.
+    """
     return any(map(is_locked, folder.glob("node-*/*/*lock")))
 
 

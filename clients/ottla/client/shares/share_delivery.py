@@ -47,13 +47,18 @@ class Delivery:
         records: Sequence[ShareRecord],
         gaps: Sequence[Acknowledgement],
     ) -> None:
+        """Add the acquired records of one partition.
+
+        `gaps` acknowledges the acquired offsets that have no record, and is sent with the next
+        `commit`.
+        """
         self._ids[partition] = partition_id
         self.unacknowledged.update(((*partition, record.offset), record) for record in records)
         if gaps:
             self._unsent[partition] += gaps
 
     def decide(self, record: ShareRecord, kind: AcknowledgeType) -> None:
-        """Note an acknowledgement for the next `commit`."""
+        """Queue an acknowledgement for the next `commit`."""
         if self.unacknowledged.pop((record.topic, record.partition, record.offset), None) is None:
             raise not_delivered(record)
         self._acknowledged.append(record)
@@ -62,14 +67,20 @@ class Delivery:
         )
 
     def commit(self) -> list[ShareRecord]:
-        """Send the noted acknowledgements. Return the records of those that are not confirmed."""
+        """Send the queued acknowledgements.
+
+        Return the records whose acknowledgement the leader has not confirmed.
+        """
         unsent, self._unsent = self._unsent, defaultdict(list)
         decided, self._acknowledged = self._acknowledged, []
         failed = self._send(unsent)
         return [record for record in decided if (record.topic, record.partition) in failed]
 
     def renew(self) -> bool:
-        """Restart the locks of the undecided records. Return whether the leader confirmed all."""
+        """Renew the locks of the unacknowledged records.
+
+        Return whether the leader confirmed all renewals.
+        """
         renewals: dict[TopicPartition, list[Acknowledgement]] = defaultdict(list)
         for topic, index, offset in self.unacknowledged:
             renewals[topic, index].append(Acknowledgement(offset, offset, AcknowledgeType.RENEW))

@@ -1,8 +1,9 @@
 """Acquires records for a share consumer, from one leader after the other.
 
-A fetch locks records and uses up one of their deliveries. The fetcher therefore never reads ahead,
-and never has two fetches in flight, which together could acquire more than the caller wants. It
-lets a leader wait for records only after every leader had none.
+A fetch locks records and increases their delivery count, which is limited. The fetcher therefore
+never reads ahead, and never has two fetches in flight, which together could acquire more than the
+caller wants. A *round* asks each leader once. Fetches use long polling only after a whole round has
+returned no records.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ class ShareFetcher:
             if delivery.unacknowledged:
                 self._is_idle, self._failing_since_ms = False, None
                 return delivery
-            delivery.commit()  # acknowledges the gaps, if there are any
+            delivery.commit()  # acknowledges the acquired offsets that have no record
         self._is_idle = True
         self._back_off(wait_ms)
         if not leaders and self._failing_since_ms is None:
@@ -121,7 +122,8 @@ class ShareFetcher:
                     raise DecodeError(f"a response acquires records of {subject}, but has none")
                 found = acquired_records(partition, memoryview(data.records), data.acquired_records)
                 delivery.add(partition, partition_id, *found)
-        # A broker that serves only version 1 of ShareFetch acquires whole batches.
+        # A broker that serves only version 1 of ShareFetch acquires whole batches, which can exceed
+        # `max_records`. Release the extra records.
         if surplus := [*delivery.unacknowledged.values()][max_records:]:
             for record in surplus:
                 delivery.decide(record, AcknowledgeType.RELEASE)
@@ -136,7 +138,12 @@ class ShareFetcher:
         self._cluster.options.on_retry(f"acquiring records: {sentence(error)}; trying again")
 
     def _back_off(self, wait_ms: int) -> None:
-        """If the round had an error, pause for as long as the errors have lasted, within bounds."""
+        """Pause after a round that had an error, and raise DeadlineError if the errors last too
+        long.
+
+        The pause equals the time since the first of these errors, so it grows with each round. The
+        backoff limits and `wait_ms` bound it.
+        """
         if self._error is None:
             self._failing_since_ms = None
             return

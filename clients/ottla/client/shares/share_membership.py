@@ -43,8 +43,9 @@ class ShareMembership:
     def join(self) -> None:
         """Join the group, and wait for the first partitions. Raises DeadlineError or ProtocolError.
 
-        A coordinator assigns a partition only after it has stored the partition's first state. The
-        next regular heartbeat would learn of that several seconds late.
+        A coordinator assigns a partition only after it has stored the partition's first state. So
+        the first response may have no partitions. This method repeats the heartbeat quickly,
+        because the next regular heartbeat would come several seconds later.
         """
 
         def attempt() -> None:
@@ -93,8 +94,8 @@ class ShareMembership:
             ]
 
     def _send(self, member_epoch: int) -> ShareGroupHeartbeatResponse:
-        # A request with the subscription always receives the assignment, which a lost response may
-        # have changed.
+        # Send the subscription in every heartbeat, because the coordinator then always returns the
+        # assignment. Otherwise the member would miss a new assignment whose response was lost.
         request = ShareGroupHeartbeatRequest(
             self._link.group_id, self.member_id, member_epoch, subscribed_topic_names=self.topics
         )

@@ -2,8 +2,8 @@
 
 A response contains whole batches, and separately the ranges of offsets that the member has
 acquired. Other records of these batches belong to other members. An acquired offset may have no
-record, because compaction removed it or a transaction's marker has it. The member acknowledges such
-an offset as a gap, or the broker would deliver it again.
+record, because compaction removed it or it is the offset of a transaction marker. The member
+acknowledges such an offset as a gap, or the broker would deliver it again.
 """
 
 from __future__ import annotations
@@ -101,7 +101,8 @@ def merged(acknowledgements: Iterable[Acknowledgement]) -> list[Acknowledgement]
 
 
 def _records_in(partition: TopicPartition, data: memoryview) -> Iterator[Record]:
-    for at, header in whole_batches(data):  # brokers acquire nothing in a batch that they cut off
+    # Skip a truncated last batch: brokers acquire no records in it.
+    for at, header in whole_batches(data):
         if not crc_matches(data, at, header):
             raise DecodeError(
                 f"the records at offset {header.base_offset} of {partition_subject(*partition)} "

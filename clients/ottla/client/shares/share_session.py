@@ -46,9 +46,10 @@ class ShareSession:
 
     A fetch with epoch 0 opens the session, and each further request has the next epoch.
 
-    The session ends with its connection, and the leader then releases the member's records. After
-    an error of a whole request the epoch is in doubt, so the client closes the connection and opens
-    a new session. Requests are not retried: they raise ConnectionLostError or ProtocolError.
+    The session ends with its connection, and the leader then releases the member's records. If a
+    whole request fails, the client cannot know whether the leader has advanced the session epoch.
+    So the client closes the connection and opens a new session. Requests are not retried: they
+    raise ConnectionLostError or ProtocolError.
     """
 
     def __init__(self, cluster: Cluster, leader_id: int, group_id: str, member_id: str) -> None:
@@ -137,7 +138,7 @@ class ShareSession:
         try:
             response = self._connection.request(key, request, response_type, timeout_ms)
             check_code(response.error_code, f"group '{self._group_id}'", response.error_message)
-        except BaseException as error:  # Ctrl-C leaves the epoch in doubt too
+        except BaseException as error:  # after Ctrl-C, the session epoch is unknown too
             if isinstance(error, ConnectionLostError):
                 self._cluster.give_up(self._connection)
             self._disconnect()
