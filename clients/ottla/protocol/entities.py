@@ -1,8 +1,9 @@
 """Finds the topics, groups, transactional ids and other entities of a request, for access control.
 
 The schema tables mark these fields as Kafka's message definitions do (`entity=`). The generator
-writes the paths in entity_table.py from the marks. Decoding does not use the marks, so they cost
-nothing unless a caller asks for a request's entities.
+writes the paths in entity_table.py from the marks. A *path* is the chain of attribute names from a
+request down to such a field. Decoding does not use the marks, so they cost nothing unless a caller
+asks for a request's entities.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ def entities(
     """Return the entities that `request` names in this version, each once and in order.
 
     Types without a value are absent. An empty name counts, but null and the nil topic id do not.
-    `pause` is called for each value.
+    `pause` is called for each value, so that a broker can interrupt the work on a large request.
     """
     found: dict[EntityType, dict[Entity, None]] = {}
     for entity_type, path in paths(type(request), version):

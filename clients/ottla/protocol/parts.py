@@ -1,4 +1,4 @@
-"""A response in parts: encoded bytes, between record batches that are not copied.
+"""Lets a response be encoded as a list of *parts*, so that its record batches are not copied.
 
 A ``records`` field of a response may contain a RecordsSource, such as a slice of a log segment,
 instead of bytes. `encode_parts` then writes the length and puts the source itself into the list, so
@@ -12,7 +12,10 @@ from typing import Protocol, TypeAlias, runtime_checkable
 
 @runtime_checkable
 class RecordsSource(Protocol):
-    """Whole record batches, which the code that sends the parts writes itself."""
+    """Whole record batches that stay where they are stored.
+
+    The network layer sends them from there.
+    """
 
     @property
     def size(self) -> int:

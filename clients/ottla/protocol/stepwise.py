@@ -2,6 +2,9 @@
 
 The generated readers and writers accept a `Pacer`, which drives their loops. `Stepwise` is the
 pacer that pauses them. Small messages are processed without a pacer.
+
+An *element* is an item of an array or a tagged field, and is the unit of work. A *step* processes
+at most STEP_ELEMENTS elements. A *text* is a string field.
 """
 
 from __future__ import annotations
@@ -23,17 +26,15 @@ SHORT_ELEMENTS_MAX: Final = 16
 TEXT_BYTES_MAX: Final = 64 * 1024
 """The longest text, since a text is decoded in one step. Kafka accepts 32,767 bytes."""
 _TEXT_BYTES_PER_ELEMENT: Final = 1024
-"""A text above this size is a separate step, which counts one element of work for every this many
-bytes.
-"""
+"""The bytes of a string that count as one element of work. A longer string is a step of its own."""
 _SCALARS: Final = ("int", "bool", "float", "str", "bytes", "Buffer")
 
 
 class Stepwise:
     """The codec of one request and its response, and the `Pacer` of their readers and writers.
 
-    `pause` is called after each step, with its number of elements. The codec keeps the elements of
-    each step until `release`.
+    `pause` is called after each step, with its number of elements. The codec keeps a reference to
+    the elements of each step, so that `release` can later free them in steps too.
     """
 
     def __init__(
@@ -77,7 +78,8 @@ class Stepwise:
     def release(self) -> None:
         """Free the elements step by step. Call it when nothing else refers to the messages.
 
-        Python would otherwise free a whole message at once.
+        Python would otherwise free a large message at once, which would block the broker's event
+        loop.
         """
         while self._steps:
             self._pause(len(self._steps.pop()))
@@ -99,10 +101,10 @@ class Stepwise:
             count -= step_count
 
     def tags(self, count: int) -> Iterator[object]:
-        for turn in range(count):
+        for index in range(count):
             self._count_elements(1)
             self._pause(1)
-            yield turn
+            yield index
 
     def before_text(self, size: int) -> None:
         if size > _TEXT_BYTES_PER_ELEMENT:
@@ -111,7 +113,9 @@ class Stepwise:
             self._pause(size // _TEXT_BYTES_PER_ELEMENT)
 
     def writing(self, items: Sequence[T]) -> Iterator[T]:
-        items = tuple(items)  # its length is written, and its owner may change it during a pause
+        # Copy the array: its length is already written, and other code may change it during a
+        # pause.
+        items = tuple(items)
         for first in range(0, len(items), STEP_ELEMENTS):
             step = items[first : first + STEP_ELEMENTS]
             yield from step
@@ -158,8 +162,9 @@ _SHORT_MESSAGE_PACER: Final = _ShortMessagePacer()
 def decode_if_short(kind: Any, data: Buffer, offset: int, version: int) -> Any | None:
     """Decode a short message as `Message.decode` does, or return None.
 
-    Returns None for an error, for an array with more than SHORT_ELEMENTS_MAX elements, for as many
-    tagged fields, and for a long text.
+    Returns None if the data is invalid or the message is not short. In a short message, no array
+    and no list of tagged fields has more than SHORT_ELEMENTS_MAX elements, and no string exceeds
+    TEXT_BYTES_MAX.
     """
     try:
         return kind.decode_from(data, offset, version, _SHORT_MESSAGE_PACER)[0]

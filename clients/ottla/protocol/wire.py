@@ -5,9 +5,9 @@ Flexible versions (KIP-482) write length + 1 as an unsigned varint, 0 is null, a
 structure with tagged fields: count, then (tag, size, bytes) each, all unsigned varints.
 
 Bounds: an unsigned varint takes at most 5 bytes and holds at most 2**31 - 1. The number of elements
-of an array is compared with the bytes that are left before a list is made. A slice beyond the end
-is silently short. `Message.decode_from` therefore compares the final position with the length of
-the data, and the generated readers need no check of their own.
+of an array is compared with the bytes that are left before a list is made. In Python, a slice
+beyond the end of the data is silently truncated. `Message.decode_from` therefore compares the final
+position with the length of the data, and the generated readers need no check of their own.
 """
 
 from __future__ import annotations
@@ -119,8 +119,8 @@ def read_tag(data: Buffer, position: int) -> tuple[int, int, int]:
 def skip_tags(data: Buffer, position: int, count: int, pacer: Pacer | None = None) -> int:
     """Skip the tagged fields of a structure that defines none, and return the position after them.
 
-    `count` is the first byte of their number. Every turn reads at least two bytes, so a false
-    number fails at the end of the data.
+    `count` is the first byte of the varint with their number. Every iteration reads at least two
+    bytes, so a number that is too large raises an error at the end of the data.
     """
     if count > 127:
         count, position = long_uvarint(data, position, count)

@@ -1,4 +1,5 @@
-"""The calls that only Ottla has. `table` declares them, and `call` describes their request.
+"""Declares the *calls*: the admin requests that only Ottla has.
 
-The other modules have the arguments and results of one family each.
+`table` lists all calls, and `call` describes the request that carries them. A call has a name of
+the form ``/FAMILY/ACTION``. The other modules define the arguments and results of one family each.
 """

@@ -1,4 +1,12 @@
-"""The arguments and results of the calls for a cluster's archive."""
+"""The arguments and results of the calls for a cluster's archive.
+
+A *call* is an admin request that only Ottla has. The *archive* is the folder or bucket with the
+backups. A *manifest* lists the archive's records at one moment, and its *generation* is its
+sequence number. A *restore point* is a manifest in which every transaction is whole or absent.
+
+To *retire* a cluster is to delete its restore points. Retention is suspended in a restored topic
+until an operator *releases* the topic.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +37,7 @@ class Action(StrEnum):
     FORGET = "forget"
     """Takes a `Selection` with a name, and returns the `RestorePoint`."""
     PRUNE = "prune"
-    """Returns the number of deleted objects."""
+    """Deletes the archive's unreferenced objects, and returns their number."""
     RETIRE = "retire"
     """Takes a `Selection` with a cluster id, and returns the number of deleted objects."""
     UNDELETE = "undelete"
@@ -37,9 +45,12 @@ class Action(StrEnum):
     sentence.
     """
     TAKE_OVER = "take-over"
-    """Returns a sentence for each change."""
+    """Lets a cluster that may only read its archive write backups to it.
+
+    Returns a sentence for each change.
+    """
     REPAIR = "repair"
-    """Returns a sentence for each change."""
+    """Discards the archive's lost or damaged objects. Returns a sentence for each change."""
     RELEASE = "release"
     """Takes a `Selection` with topics, and returns their names."""
     RESTORE = "restore"
@@ -107,9 +118,13 @@ class BackupStatus:
     expired_points: tuple[RestorePoint, ...] = ()
     """The expired points that can still be undeleted, with their former names."""
     notes: tuple[str, ...] = ()
-    """Sentences about pins, partial points, and deletions that wait."""
+    """Sentences for the operator about objects that are pinned against deletion, partial restore
+    points, and delayed deletions.
+    """
     refusal: str = ""
-    """Why this cluster may not continue the archive, as after a rollback of its disks."""
+    """Why this cluster may not write further backups to the archive, for example because its disks
+    were rolled back. It is empty if the cluster may write.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -131,8 +146,8 @@ class RestoreRequest:
     """Whether to copy all records to the brokers, instead of reading old records from the archive.
     """
     is_joining: bool = False
-    """Whether to back up to the source's archive even after a download, which otherwise only reads
-    the archive.
+    """Whether the restored cluster writes its own backups to the archive from which it is restored,
+    even with `is_download`. By default a download only reads the archive.
     """
     allows_partial: bool = False
     """Whether to accept a partial point, or a point that lacks some of its objects."""
@@ -204,6 +219,7 @@ class TopicProgress:
     error: str | None
     """Why a replica on this broker makes no progress."""
     expired: Expired | None = None
-    """What retention deletes at the release. It is None until the restore is finished, and from
-    brokers of release 0.3.0.
+    """What retention will delete once the topic is released.
+
+    It is None until the restore is finished. Brokers of release 0.3.0 never report it.
     """

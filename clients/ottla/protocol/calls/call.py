@@ -1,4 +1,4 @@
-"""The declaration of a call, and the request OttlaCall that carries every call.
+"""Defines a *call*, an admin request that only Ottla has, and its wire form OttlaCall.
 
     request    name            ``/FAMILY/ACTION``
                validate_only   true if the call only reads, or only previews a change
@@ -13,8 +13,11 @@ ignore therefore needs a call with a new name.
 
 A broker lists the request in ApiVersions only if the client's software name is `SOFTWARE_NAME`.
 Other clients never see its key, because some proxies fail on an unknown key. A proxy that removes
-the key makes the client use the old form (`ottla.protocol.extensions.archive_names`). A tagged
-field or a feature would pass such a proxy, and announce a request that the proxy rejects.
+the key makes the client use the old form (`ottla.protocol.extensions.archive_names`). The old form
+wraps a call in one of Kafka's config requests. Support is deliberately not announced by a tagged
+field or a feature flag: such a proxy would forward the announcement, and then reject the request.
+
+A *right* is a permission that ACLs grant.
 """
 
 from __future__ import annotations
@@ -37,8 +40,10 @@ broker.
 
 
 class Source(Enum):
-    """The state that a call relies on. It decides whether a broker with an unconfirmed role serves
-    the call.
+    """The state that a call needs.
+
+    It determines whether a broker still serves the call while the broker cannot confirm that it is
+    a current member of its cluster.
     """
 
     CONTROLLER = auto()
@@ -50,7 +55,9 @@ class Source(Enum):
     controller.
     """
     BROKER = auto()
-    """The call relies only on the broker itself. Even an isolated broker serves the call."""
+    """The call relies only on the broker itself. Even a broker that is cut off from its cluster
+    serves the call.
+    """
 
 
 @dataclass(frozen=True)
@@ -80,7 +87,10 @@ class Call(Generic[ArgumentsT, ResultT]):
     does not know to be public.
     """
     subject: str = ""
-    """The argument that the audit log shows as the resource. By default it shows the call."""
+    """The name of the argument that the audit log records as the resource.
+
+    By default the log records the call's name.
+    """
     reads_from: Source = Source.CONTROLLER
     arguments_bytes_max: int = 32_767
 

@@ -1,4 +1,9 @@
-"""The result of the call that confirms a jump of the cluster's time."""
+"""The result of the call that confirms a jump of the cluster's time.
+
+If the controller's clock jumps ahead, retention and expiry do not follow at once, because a wrong
+clock would delete records. An operator accepts the new time with this *call*, an admin request that
+only Ottla has.
+"""
 
 from __future__ import annotations
 

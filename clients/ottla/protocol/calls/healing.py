@@ -1,4 +1,9 @@
-"""What the active controller reports about healing: the result of `Admin.healing_status`."""
+"""What the active controller reports about healing: the result of `Admin.healing_status`.
+
+*Healing* is the automatic reassignment of replicas: it replaces the replicas of dead brokers, and
+fills new brokers. A *move* is one reassignment. A *goal* is a placement that an operator has
+requested, such as draining a broker.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +36,7 @@ class Obstacle:
 
     cause: str = ""
     remedy: str = ""
-    """The text of `steps`."""
+    """What the operator should do: `steps` rendered as one text."""
     steps: tuple[Step, ...] = ()
 
     @classmethod

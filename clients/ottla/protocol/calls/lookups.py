@@ -1,5 +1,8 @@
 """The arguments and results of the calls that look up hidden resources, the schema registry's
 address, and deleted topics.
+
+A *call* is an admin request that only Ottla has. A resource is *hidden* if Kafka's lists omit it
+because the user's ACLs (*rights*) do not allow describing it.
 """
 
 from __future__ import annotations
@@ -14,6 +17,7 @@ class HiddenQuestion:
     listing: str = ""
     """The list to check, as a `Listing` of `ottla.protocol.extensions.hidden`."""
     subject: str = ""
+    """The group id or the producer id whose list is checked. It is empty for the list of topics."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,11 @@
-"""The arguments and results of the calls for a cluster's mirror links.
+"""The arguments and results of the calls (Ottla's own admin requests) for mirror links.
 
-The cluster that has the link is the target. It copies from the source. No result contains a secret.
-A number that is not known is None, never 0.
+A *link* copies topics, group offsets, ACLs (*rights*), schemas and settings from a *source*
+cluster. The cluster that has the link is the *target*, and its mirrored topics are read-only
+*copies*. A *switch* makes the copies writable, by a promotion or a failover (mirror_switch.py). A
+*remedy* is a sentence that tells the operator what to do.
+
+No result contains a secret. A number that is not known is None, never 0.
 """
 
 from __future__ import annotations
@@ -40,7 +44,10 @@ read.
 
 _UNSAFE_IN_DOUBLE_QUOTES: Final = frozenset("\"'$`\\!\n")
 STILL_WORKING: Final = "the broker still waits for the source; repeat the command"
-"""The message of REQUEST_TIMED_OUT if the same call can continue to wait."""
+"""The message of a REQUEST_TIMED_OUT which means that the broker is still working.
+
+The client repeats the call to keep waiting.
+"""
 
 
 class Action(StrEnum):
@@ -208,11 +215,13 @@ class TopicStatus:
     is known.
     """
     lag_ms: int | None = None
-    """The time since the slowest partition last had all that the source had."""
+    """The time since the slowest partition was last fully caught up with the source."""
     total_records: int | None = None
     """The number of offsets between the source's start and end."""
     is_first_copy: bool = False
-    """Whether the copy has never been complete. It then lacks records that are older than `lag_ms`.
+    """Whether the copy has never caught up with the source.
+
+    It may then also lack records that are older than `lag_ms`.
     """
     reason: str = ""
     """Why the topic is stopped, or makes no progress at the moment."""
@@ -365,9 +374,10 @@ class LinkStatus:
 
 
 def sentence_command(*words: str) -> str:
-    """Quote a command for use in a sentence.
+    """Quote an `ottla` command for use in a message.
 
-    The command line adds its cluster to a command that is in single quotes.
+    Before the CLI prints a message, it adds the options that select the cluster to each command in
+    single quotes. A command with special characters is put in backticks instead.
     """
     if not all(map(_UNSAFE_IN_DOUBLE_QUOTES.isdisjoint, words)):
         return f"`ottla {shlex.join(words)}`"

@@ -1,4 +1,10 @@
-"""The arguments and results of promoting, failing over and reversing a mirror link."""
+"""The arguments and results of promoting, failing over and reversing a mirror link.
+
+A *link* copies topics from a *source* cluster into read-only topics of a target cluster, which the
+comments below call "here". A *promotion* makes the copies writable once they equal the source. A
+*failover* does so without the source, and may lose records. A *reversal* then lets the former
+source copy from the promoted cluster. All three are *switches*.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +38,10 @@ class OpenTransaction:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PromotedTopic:
-    """Where a copy ended when it was opened for writes. The controller stores it as JSON."""
+    """The state of a mirrored topic at the moment when it became writable.
+
+    The controller stores it as JSON.
+    """
 
     name: str
     source_topic_id: str = ""
@@ -49,11 +58,14 @@ class PromotedTopic:
     stop_reason: str = ""
     aborted_count: int = 0
     aborted: tuple[OpenTransaction, ...] = ()
-    """The first of the aborted transactions. The source may have committed them, and so may other
-    partitions here.
+    """The first few of the `aborted_count` open transactions that a failover aborted.
+
+    Such a transaction may be committed at the source, and in other partitions of this cluster.
     """
     doubtful_producer_ids: tuple[int, ...] = ()
-    """The latest producers that ended a transaction here while a partition may have been behind."""
+    """The latest producers whose transactions may be incomplete here: a transaction ended in the
+    copy while another partition may still have lagged behind the source.
+    """
     former_retention_ms: int | None = None
     """The former retention.ms, if the failover changes it to -1 because the copy is outdated."""
 
@@ -137,7 +149,10 @@ class ReverseReport:
     obstacles: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     differences: tuple[Difference, ...] = ()
-    """What the link changes here beside records. `notes` has their texts too."""
+    """What the reversed link changes in this cluster, other than records.
+
+    `notes` also has the texts of these differences.
+    """
 
 
 class SwitchError(OttlaError):

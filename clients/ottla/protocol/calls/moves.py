@@ -1,6 +1,10 @@
 """The calls that set placement goals and move replicas, with their arguments and results.
 
-All but HOLDINGS need metadata.version 29.
+A *call* is an admin request that only Ottla has. All calls but HOLDINGS need metadata.version 29.
+
+A *move* is a partition reassignment. A *goal* is a stored target for the placement of replicas,
+from which the controller derives moves. A log folder is *set aside* if a broker has renamed it out
+of use and kept its records.
 """
 
 from __future__ import annotations
@@ -16,7 +20,9 @@ LEVEL: Final = Level.GOALS
 PARTITIONS_MAX: Final = 10_000
 """The most partitions in the arguments of one call."""
 ARGUMENT_PARTS_MAX: Final = 120
-"""The most settings over which the old form of a call divides long arguments."""
+"""The most parts into which long arguments are split if a call is sent as IncrementalAlterConfigs
+(its old form). Each part is the value of one setting.
+"""
 ARGUMENTS_BYTES_MAX: Final = ARGUMENT_PARTS_MAX * 32_767
 
 
@@ -33,8 +39,13 @@ class Action(StrEnum):
     """Begins all moves in `partitions` with `rate`, or begins none of them. Returns the `Change`s.
     """
     GIVE_UP = "give-up"
-    """Removes the leaving replicas of `broker_id` from `partitions` without a proof, and gives
-    up its folders that are set aside. Returns the `Loss`es. A trial needs no `partitions`."""
+    """Accepts a possible loss of records, so that the moves away from `broker_id` can finish.
+
+    A move normally removes a replica only after a check that the remaining replicas have all
+    committed records. This call removes the broker's leaving replicas of `partitions` without that
+    check, and abandons its folders that are set aside. Returns the `Loss`es. With `validate_only`,
+    `partitions` may be empty.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +131,9 @@ class Holdings:
     refusal: str | None = None
     """Why the broker cannot be unregistered."""
     set_aside: tuple[str, ...] = ()
-    """Folders that may have the only copy of committed records, and that nobody has given up."""
+    """Folders that may have the only copy of committed records, and whose loss no operator has
+    accepted.
+    """
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,10 @@
 """The arguments and results of the calls for a broker's scrubber.
 
-A call concerns only the broker that receives it.
+The *scrubber* reads a broker's logs to find damage on the disk. A *pass* is one such read of a log
+directory, either scheduled or requested by an operator. To *give up* a damaged range is to accept
+the loss of its records.
+
+A *call* is an admin request that only Ottla has. It concerns only the broker that receives it.
 """
 
 from __future__ import annotations
@@ -61,8 +65,10 @@ class DamagedRange:
         )
 
     def problem(self) -> Problem:
+        """Return the damage as a problem for `ottla doctor`, with the steps that resolve it."""
         words = ("scrub", "give-up", self.topic, self.partition, self.base_offset)
-        if self.state == "no_copy":  # the same words on all replicas, which the doctor joins
+        # All replicas report the same text, so that `ottla doctor` can merge their reports.
+        if self.state == "no_copy":
             cause = f"{self} are damaged, and no intact copy exists"
             text = "consumers wait there until {} accepts the loss"
             remedy = [steps.command_step(text, *words, loses_records=True)]

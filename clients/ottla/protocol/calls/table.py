@@ -1,6 +1,10 @@
-"""The table of Ottla's own calls: name, arguments, result, right, and whether it is a change.
+"""The table of *calls*, the admin requests that only Ottla has.
 
-Clients, the broker's checks of rights, the audit log and docs/reference/rights.md all follow this
+Each entry has the call's name (``/FAMILY/ACTION``), the types of its arguments and its result, the
+ACL operation that it needs on the cluster, and whether it changes anything. `call.Call` describes
+all fields.
+
+Clients, the broker's authorization, the audit log and docs/reference/rights.md all follow this
 table. The handlers of a family are in broker/api/handlers/calls/FAMILY.py.
 """
 

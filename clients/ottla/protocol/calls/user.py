@@ -1,4 +1,8 @@
-"""The arguments and results of the calls for groups of users, cut-offs and one's own password."""
+"""The arguments and results of the calls for groups of users, cut-offs and one's own password.
+
+A *call* is an admin request that only Ottla has. A *cut-off* ends a user's connections and
+sessions, and rejects the user's logins until it is lifted.
+"""
 
 from __future__ import annotations
 

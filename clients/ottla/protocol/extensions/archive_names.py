@@ -1,4 +1,7 @@
-"""The old form of Ottla's own calls, for releases up to 0.5.0 and for some proxies.
+"""The reserved names with which Ottla's own admin requests (*calls*) travel in Kafka's requests.
+
+This *old form* of a call is used with releases up to 0.5.0, and with proxies that reject the
+request OttlaCall. The module has the names for all families of calls, not only for the archive.
 
 A call (`ottla.protocol.calls`) is an IncrementalAlterConfigs request with one resource:
 
@@ -6,7 +9,8 @@ A call (`ottla.protocol.calls`) is an IncrementalAlterConfigs request with one r
     setting         ``ottla.FAMILY.arguments``, a JSON object that may be divided over several
     validate_only   true if the call only reads, or only shows a change
 
-The result is JSON, divided over the messages of the response's entries.
+Long arguments are split over several settings of that name. The result is JSON too, split over the
+`error_message` fields of the response's entries.
 """
 
 from __future__ import annotations
@@ -43,9 +47,15 @@ source's password.
 """
 MIRROR_ARGUMENTS: Final = "ottla.mirror.arguments"
 MIRROR_SETTING: Final = "ottla.mirror"
-"""A mirrored topic that is not promoted reports `STATE LINK` to a DescribeConfigs for this name."""
+"""The name of a read-only topic setting.
+
+For a mirrored topic that is not promoted, DescribeConfigs returns its state and its link's name, as
+`STATE LINK`.
+"""
 RETENTION_SUSPENDED: Final = "ottla.retention.suspended"
-"""A restored topic reports this among its settings, as `true`, until it is released."""
+"""The name of a topic setting that is `true` while retention is suspended in a restored topic,
+until an operator releases the topic.
+"""
 
 
 def arguments_setting(family: str) -> str:

@@ -1,8 +1,10 @@
-"""How a client learns whether its rights hide a part of a list.
+"""How a client learns whether its ACLs hide a part of a list.
 
 Kafka's lists silently omit what a user may not describe. A command that acts on "all" must know
 whether it has seen all. It sends DescribeConfigs for the broker with the reserved name `HIDDEN`,
-with one key ``LISTING:SUBJECT``. The value is "true" or "false", and never reveals a name.
+with one key ``LISTING:SUBJECT``. LISTING is a `Listing`, and SUBJECT is the group id or producer id
+that the list is about. The value is "true" if entries are hidden, and otherwise "false". It never
+reveals a name.
 """
 
 from enum import StrEnum

@@ -24,8 +24,9 @@ _WILDCARD_HOSTS: Final = (None, "0.0.0.0", "::")
 def usable_url(urls: Iterable[str], broker_host: str, *, needs_login: bool) -> str | None:
     """Return the first URL that suits a client which reaches the broker at `broker_host`, or None.
 
-    The loopback address of another machine would lead to an unrelated program on the client's
-    machine. A password leaves the machine only with TLS.
+    A wildcard host is replaced by `broker_host`. A loopback URL is skipped if the broker is on
+    another machine, because it would lead to an unrelated program on the client's machine. If the
+    registry needs a login, a remote URL must use HTTPS, so that no password travels unencrypted.
     """
     for url in urls:
         try:

@@ -1,4 +1,9 @@
-"""Helpers for emitting codec source: indented lines, struct constants and version conditions."""
+"""Helpers for emitting codec source: indented lines, struct constants and version conditions.
+
+A message version is *flexible* if it has compact lengths and tagged fields (KIP-482), and otherwise
+*classic*. These are the two *modes*, and each structure gets one reader and one writer for each
+mode. A *struct code* is a format character of Python's `struct` module.
+"""
 
 from __future__ import annotations
 
@@ -76,13 +81,15 @@ class Run:
     present: tuple[Field, ...]
     absent: tuple[Field, ...]
     follows: bool
-    """Whether the field after the run is on the wire too."""
+    """Whether these versions also carry the variable-size field that follows the fixed-size fields.
+    """
 
 
 def runs_of(fields: Sequence[Field], behind: Field | None, versions: Versions) -> list[Run]:
-    """Group the versions by which of the fixed-size `fields` they carry.
+    """Split `versions` into ranges (*runs*) that carry the same subset of the fixed-size `fields`.
 
-    The groups also differ in whether they carry `behind`, the field that follows.
+    `behind` is the field that follows them. A new run also begins where that field appears or
+    disappears.
     """
     runs: list[Run] = []
     for version in range(versions.low, versions.high + 1):
@@ -98,9 +105,9 @@ def runs_of(fields: Sequence[Field], behind: Field | None, versions: Versions) -
 
 
 def branch_heads(runs: Sequence[Run]) -> list[tuple[str | None, Run]]:
-    """Return the runs, newest first, each with the head of its branch.
+    """Return the runs, newest first, each with the `if`, `elif` or `else` line that selects it.
 
-    The head is None if there is only one run.
+    The line is None if there is only one run.
     """
     if len(runs) == 1:
         return [(None, runs[0])]
@@ -205,8 +212,8 @@ def _element_type(line: Field, response: bool) -> str:
 def default_literal(line: Field) -> str:
     """Return the field's default as Python source.
 
-    A tagged structure defaults to None, as it is absent on the wire. A partition of a fetch
-    response then need not build three objects that nobody reads.
+    A tagged structure defaults to None, as it is absent on the wire. Otherwise each partition of a
+    Fetch response would build three default objects that nobody reads.
     """
     if line.default == "null" or (line.type == "records" and line.nullable):
         return "None"

@@ -1,4 +1,8 @@
-"""Generates the source of whole modules: one for each message, and the tables of APIs."""
+"""Generates the source of whole modules: one for each message, and the tables of APIs.
+
+generator.py formats and writes this source. Each message module has the dataclasses, and the
+readers and writers from reading.py and writing.py.
+"""
 
 from __future__ import annotations
 
@@ -265,7 +269,8 @@ def _entity_rows(
     for field in structure.fields:
         path = (*above, field.attribute)
         carried = field.versions & versions
-        # Kafka marks only names, and resolves topic ids by itself.
+        # Kafka's definitions mark topic names as entities, but not topic ids. Recognize the ids by
+        # their type and field name.
         entity = "topicId" if (field.type, field.name) == ("uuid", "TopicId") else field.entity
         if entity is not None and carried:
             yield entity, path, carried.low, carried.high

@@ -1,10 +1,12 @@
-"""Emits the functions that read structures.
+"""Generates the source of the functions that decode a message and its nested structures.
 
-The reader of a message returns that message. Any other reader takes a number of structures and
-returns their list, so that a whole array costs one call. Every loop and text obeys the `Pacer`.
+The reader of a message returns that message. The reader of a nested structure takes a count and
+returns a list, so that a whole array costs one call. Generated code calls the `Pacer` (message.py)
+in every loop and before every string, so that a broker can pause or limit the decoding.
 
-One call unpacks adjacent fields of fixed size, and the length that follows them. Where versions
-differ, each branch unpacks the whole run.
+One `struct` call unpacks adjacent fields of fixed size, together with the length prefix that
+follows them. If versions differ in these fields, each range of versions gets a branch with its own
+call. In generated code, `n` is the last length prefix, and `tags` is the number of tagged fields.
 """
 
 from __future__ import annotations
@@ -123,38 +125,38 @@ class _Reader:
             self._emit_tagged_fields()
 
     def _emit_fixed_fields(
-        self, fields: list[Field], behind: Field | None, code_behind: str
+        self, fields: list[Field], next_field: Field | None, prefix_code: str
     ) -> None:
         """Emit code that unpacks `fields`, and the length prefix of the field that follows them."""
-        target = "tags" if behind is None else "n"
-        for head, run in branch_heads(runs_of(fields, behind, self.versions)):
-            follows = code_behind if run.follows or behind is None else ""
-            if head is None:
-                self._emit_version_branch(run.present, run.absent, follows, target)
+        target = "tags" if next_field is None else "n"
+        for branch_line, run in branch_heads(runs_of(fields, next_field, self.versions)):
+            branch_prefix_code = prefix_code if run.follows or next_field is None else ""
+            if branch_line is None:
+                self._emit_version_branch(run.present, run.absent, branch_prefix_code, target)
                 continue
-            with self.code.block(head):
-                self._emit_version_branch(run.present, run.absent, follows, target)
+            with self.code.block(branch_line):
+                self._emit_version_branch(run.present, run.absent, branch_prefix_code, target)
 
     def _emit_version_branch(
         self,
         present: tuple[Field, ...],
         absent: tuple[Field, ...],
-        code_behind: str,
+        prefix_code: str,
         target: str,
     ) -> None:
-        self._emit_unpack(list(present), code_behind, target)
+        self._emit_unpack(list(present), prefix_code, target)
         for field in absent:
             self.code.add(f"{local_name(field)} = {default_literal(field)}")
 
-    def _emit_unpack(self, fields: list[Field], code_behind: str, target: str) -> None:
+    def _emit_unpack(self, fields: list[Field], prefix_code: str, target: str) -> None:
         code = self.code
         codes = [FIXED_CODES[field.type] for field in fields]
         names = [local_name(field) for field in fields]
         size = sum(FIXED_SIZES[field.type] for field in fields)
-        if code_behind:
-            codes.append(code_behind)
+        if prefix_code:
+            codes.append(prefix_code)
             names.append(target)
-            size += _CODE_SIZES[code_behind]
+            size += _CODE_SIZES[prefix_code]
         if not codes:
             return
         if codes == ["B"]:
@@ -165,15 +167,16 @@ class _Reader:
         code.add(f"{targets} = {code.unpacker(codes)}(data, position)")
         code.add(f"position += {size}")
 
-    def _emit_variable_field(self, field: Field, announced: str) -> None:
+    def _emit_variable_field(self, field: Field, prefix_code: str) -> None:
         """Emit code that reads a field of variable size.
 
-        `announced` is the struct code of the field's length, or empty if no length is left to read.
+        `prefix_code` is the struct code of the field's length prefix. It is empty if the field has
+        no prefix, or if the prefix was read with the preceding fields.
         """
         condition = condition_of(field.versions, self.versions)
         with self.code.when(condition):
-            if announced:
-                self._emit_unpack([], announced, "n")
+            if prefix_code:
+                self._emit_unpack([], prefix_code, "n")
             self._emit_value(field, local_name(field))
         if condition is not None:
             with self.code.block("else:"):

@@ -5,8 +5,8 @@
       Topics      []FetchTopic  0+
         Topic     string        0-12  ignorable
 
-Versions are written `3`, `3-7` or `3+` (up to the message's last). Deeper lines belong to the
-structure that the line above them names; a `struct Name versions` line at the margin starts one
+Versions are written `3`, `3-7` or `3+` (up to the message's last). Lines that are indented below a
+field are the fields of its structure. An unindented line `struct Name versions` begins a structure
 that several fields use.
 """
 
@@ -93,7 +93,10 @@ class Field:
     entity: str | None
     """One of ENTITY_TYPES, or None."""
     last: bool = False
-    """Whether the class has this field after the others, which keep their released positions."""
+    """Whether the generated dataclass lists this field after all others, whatever its position on
+    the wire. The other fields then keep the constructor positions that they had in earlier
+    releases.
+    """
 
     @property
     def attribute(self) -> str:

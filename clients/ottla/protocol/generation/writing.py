@@ -1,10 +1,11 @@
-"""Emits the functions that write structures.
+"""Generates the source of the functions that encode a message and its nested structures.
 
-The writer of a message takes that message. Any other writer takes a sequence of structures, so that
-a whole array costs one call. Every loop obeys the `Pacer`.
+The writer of a message takes that message. The writer of a nested structure takes a sequence, so
+that a whole array costs one call. Every generated loop runs through the `Pacer` (message.py), so
+that a broker can pause the encoding.
 
-One call packs adjacent fields of fixed size. The empty list of tagged fields that ends a flexible
-structure is a pad byte of the last pack.
+One `struct` call packs adjacent fields of fixed size. A flexible structure without tagged fields
+ends with a zero byte, their count. The last `struct` call writes that byte as padding (code "x").
 """
 
 from __future__ import annotations
@@ -27,7 +28,10 @@ from ottla.protocol.generation.schema import (
 
 
 def carries_parts(message: MessageSchema, structure: Structure) -> bool:
-    """Return whether `structure`, or a part of it, can contain a record source (responses only)."""
+    """Return whether `structure` or a nested structure can contain a `RecordsSource` (parts.py).
+
+    Only responses can. Their writers take an extra argument, `parts`.
+    """
     return message.kind == "response" and any(
         field.type == "records"
         or (field.structure and carries_parts(message, message.structures[field.type]))
@@ -103,14 +107,14 @@ class _Writer:
             self._emit_tagged_fields()
 
     def _emit_fixed_fields(self, fields: list[Field], tail: list[str]) -> None:
-        for head, run in branch_heads(runs_of(fields, None, self.versions)):
-            if head is None:
+        for branch_line, run in branch_heads(runs_of(fields, None, self.versions)):
+            if branch_line is None:
                 self._emit_version_branch(run.present, run.absent, tail)
                 continue
             before = len(self.code.lines)
-            with self.code.block(head):
+            with self.code.block(branch_line):
                 self._emit_version_branch(run.present, run.absent, tail)
-                if len(self.code.lines) == before + 1 and head != "else:":
+                if len(self.code.lines) == before + 1 and branch_line != "else:":
                     self.code.add("pass")
             if len(self.code.lines) == before + 1:
                 self.code.lines.pop()
@@ -131,7 +135,9 @@ class _Writer:
         code.add(f"out += {code.packer(codes)}({values})")
 
     def _emit_absent_check(self, field: Field) -> None:
-        """Emit code that raises if a field that these versions lack would be lost."""
+        """Emit code that raises ValueError if a field is set although these versions cannot carry
+        it.
+        """
         if field.ignorable:
             return
         with self.code.block(f"if {_is_set_expression(field)}:"):
@@ -275,7 +281,8 @@ def _is_set_expression(field: Field) -> str:
         return value
     if default == "True":
         return f"not {value}"
-    # A tagged null must be written: a reader treats an absent tag as the empty default.
+    # A nullable tagged field must be compared with its default. A test of truth would omit None,
+    # and the reader would decode the absent tag as the empty default.
     if default in ("[]", '""', 'b""') and not (field.nullable and field.tag is not None):
         return value
     return f"{value} != {default}"
