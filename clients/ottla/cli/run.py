@@ -1,4 +1,4 @@
-"""`ottla run`: imports an application and runs its listeners."""
+"""`ottla run`: imports a user's `ottla.app.App`, and runs its listeners (its record handlers)."""
 
 from __future__ import annotations
 
@@ -122,7 +122,8 @@ def _tool_install_advice() -> str:
 def _use_the_project_environment() -> None:
     """Replace this process with the project's own `ottla`, if Ottla is installed as a tool.
 
-    A tool cannot import the project's packages.
+    A *tool* installation, as by pipx or `uv tool`, has an environment of its own, and cannot import
+    the packages of the user's project.
     """
     folder = Path(os.environ.get("VIRTUAL_ENV") or ".venv").absolute()
     if not is_tool() or folder.resolve() == Path(sys.prefix).resolve():
@@ -189,6 +190,7 @@ def _import_module(location: str) -> ModuleType:
 
 
 def _print_user_traceback(error: Exception) -> None:
+    """Print the traceback of a failed import, starting at the user's module."""
     trace = error.__traceback__
     while trace is not None and trace.tb_frame.f_code.co_name != "<module>":
         trace = trace.tb_next

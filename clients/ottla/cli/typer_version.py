@@ -1,6 +1,7 @@
-"""Refuses a typer that does not work with the installed click.
+"""Checks at startup that the installed versions of Typer and Click work together.
 
-A project may pin an old typer, and no requirement can exclude only the pairs that fail.
+A user's project may pin an old Typer. Package requirements cannot exclude only certain combinations
+of two packages, so this check runs instead.
 """
 
 from __future__ import annotations
@@ -15,8 +16,8 @@ from ottla.core.errors import ConfigError
 def check_typer() -> None:
     """Raise ConfigError if the installed typer does not work with the installed click.
 
-    Before 0.16, typer crashes with click 8.2. Before 0.18, it runs a command without its required
-    options with click 8.3.
+    Typer before 0.16 crashes with Click 8.2. With Click 8.3, Typer before 0.18 runs a command even
+    if required options are missing.
     """
     release = _major_minor(typer.__version__)
     if release >= (0, 18):

@@ -350,8 +350,8 @@ def consume(
     target = find_target(bootstrap)
     options = common.client_options(security=target.security)
     with until_interrupted() as interrupted, Cluster(target.bootstrap, options) as cluster:
-        # Check that the brokers still lead these topics. A leader that has been replaced would
-        # report end offsets that are too low.
+        # Compare several brokers' metadata, and use the newest. Stale metadata could point to a
+        # replaced leader, which would report end offsets that are too low.
         cluster.confirm(None if compiled else topics, required=False)
         decoder = (
             _decoder_factory(cluster, target, schema, registry) if decode or has_filter else None

@@ -196,7 +196,7 @@ def _json_field_names(line: bytes) -> set[str]:
 
 
 def _is_record(names: set[str]) -> bool:
-    """Return whether a JSON object with these field names is clearly a record, not a plain value."""
+    """Return whether a JSON object with these fields is clearly a record, not a plain value."""
     return not names.isdisjoint(_RECORD_ONLY_FIELDS) and (names <= FIELDS or names >= PLACE_FIELDS)
 
 

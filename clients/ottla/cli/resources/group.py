@@ -1,4 +1,8 @@
-"""`ottla group list | describe | reset-offsets | delete-offsets | delete`."""
+"""`ottla group list | describe | reset-offsets | delete-offsets | delete`.
+
+The commands work with consumer groups, share groups and streams groups. `describe` is implemented
+in group_view.py, and the two commands for offsets in group_offsets.py.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""`ottla group reset-offsets | delete-offsets`: change where a group continues."""
+"""`ottla group reset-offsets | delete-offsets`: change the offsets from which a group consumes.
+
+For a consumer group, these are its committed offsets. For a share group, they are the start offsets
+of its partitions.
+"""
 
 from __future__ import annotations
 
@@ -108,7 +112,8 @@ def reset_offsets(
     with common.admin(bootstrap) as admin:
         admin.cluster.confirm(required=execute)
         group = _describe_if_exists(admin, group_id)
-        # Before version 4, Kafka describes an unknown group as Dead.
+        # Apache Kafka before release 4 describes an unknown group as Dead, instead of returning an
+        # error.
         is_new = group is None or group.state == "Dead"
         is_share = share if group is None else group.type == "share"
         if share and not is_share:
@@ -150,7 +155,8 @@ def reset_offsets(
             report_expected_refusal(reason, dry_run=dry_run)
         if execute and plan:
             (admin.set_share_offsets if is_share else admin.set_offsets)(group_id, plan)
-    # A share group may have finished records above its start offset.
+    # A share group may have processed records above its start offset, so its lag cannot be computed
+    # from that offset. Use the lag that the broker reports.
     lags = {
         p: share_offsets[p].lag if p in share_offsets else logs.lag(p, committed.get(p))
         for p in plan
@@ -284,7 +290,10 @@ def why_in_use(group: GroupDescription) -> str | None:
 
 
 def _why_offsets_in_use(admin: Admin, group_id: str, topics: set[str]) -> str | None:
-    """Return why these topics' offsets cannot be deleted, as far as the user sees the members."""
+    """Return why the group's offsets in these topics cannot be deleted, or None.
+
+    This also returns None if the user may not describe the group's members.
+    """
     from ottla.core.errors import ProtocolError
 
     with contextlib.suppress(ProtocolError):
@@ -296,6 +305,10 @@ def _why_offsets_in_use(admin: Admin, group_id: str, topics: set[str]) -> str | 
 
 
 def _refuse_hidden_topics(admin: Admin, group_id: str, *, is_share: bool) -> None:
+    """Raise ProtocolError if the group has offsets in topics that the user may not describe.
+
+    Otherwise --all-topics would silently reset only some of the group's topics.
+    """
     from ottla.client.administration.hidden import has_hidden_offsets
     from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -318,7 +331,8 @@ def _is_share_group(admin: Admin, group_id: str) -> bool:
     except ProtocolError as error:
         if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
             raise
-        # The members read a topic that the user may not see. The group's type is no secret.
+        # The group cannot be described, because its members read a topic that the user may not see.
+        # The list of groups still reports the group's type.
         return any(g.group_id == group_id and g.type == "share" for g in admin.list_groups())
     return group is not None and group.type == "share"
 
@@ -337,7 +351,7 @@ def _describe_if_exists(admin: Admin, group_id: str) -> GroupDescription | None:
 
 
 def _resolve_partitions(admin: Admin, topics: list[str]) -> list[TopicPartition]:
-    """Return the partitions that arguments such as ``TOPIC`` or ``TOPIC:0,1`` name."""
+    """Return the partitions that arguments such as ``TOPIC`` or ``TOPIC:0,1`` select."""
     partitions: list[TopicPartition] = []
     for text in topics:
         name, indexes = _parse_topic_partitions(text)
@@ -361,7 +375,7 @@ def _parse_topic_partitions(text: str) -> tuple[str, list[int] | None]:
 def _select_committed(
     committed: Mapping[TopicPartition, int | None], group_id: str, topics: list[str]
 ) -> list[TopicPartition]:
-    """Return the committed partitions that `topics` names.
+    """Return the partitions with a committed offset that the arguments in `topics` select.
 
     Raises OttlaError if nothing is committed for a named topic or partition.
     """
@@ -393,7 +407,9 @@ def _parse_datetime_ms(text: str, *, execute: bool) -> int:
             f"write {local.replace(tzinfo=None).isoformat()}Z for UTC, or {local.isoformat()} for "
             "the zone of this machine"
         )
-        # Scripts for 0.2.0 mean local time. East of Greenwich, UTC would skip their records.
+        # Ottla 0.2.0 read a time without a zone as local time, and old scripts may rely on that.
+        # East of Greenwich, the same text in UTC is a later moment, so the reset would skip records
+        # that such a script wants to read.
         if execute and utc_offset.total_seconds() > 0:
             raise typer.BadParameter(
                 f"'{text}' has no time zone, and as UTC it skips records after that local time; "
@@ -441,7 +457,10 @@ def number(value: int | None) -> str:
 
 
 def ends_of(admin: Admin, partitions: list[TopicPartition]) -> dict[TopicPartition, int]:
-    """Return the end offset of each partition. Programs written for 0.1.0 call this."""
+    """Return the end offset of each partition.
+
+    This is kept for programs written for Ottla 0.1.0.
+    """
     from ottla.client.model import OffsetSpec
 
     listed = admin.list_offsets(dict.fromkeys(partitions, OffsetSpec.LATEST))

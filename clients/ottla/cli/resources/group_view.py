@@ -1,4 +1,9 @@
-"""`ottla group describe`: the members of a group of any type, and its progress."""
+"""`ottla group describe`: prints a group's members, and its offset and lag in each partition.
+
+It works with consumer groups, share groups and streams groups. A `Progress` is the group's position
+in one partition. A member is *stalled* if it has partitions with lag, but has stopped fetching
+them.
+"""
 
 from __future__ import annotations
 
@@ -130,7 +135,10 @@ def _common_fields(row: Progress) -> Row:
 
 
 def _print_rows(columns: list[str], cells: list[list[str]], rows: list[Row]) -> None:
-    """Print the table, with the columns 'Oldest' and 'Cause' if they are not empty."""
+    """Print a table of `cells`, and add the columns 'Oldest' and 'Cause' from `rows`.
+
+    Either of these columns is left out if it would be empty.
+    """
     now_ms = round(time.time() * 1000)
     ages = [row["oldest_timestamp"] for row in rows]
     more = {

@@ -1,4 +1,8 @@
-"""`ottla schema`: the subjects and versions of the schema registry."""
+"""`ottla schema`: the subjects and versions of the schema registry.
+
+The commands use the registry's REST API. A subject may be an *alias* of another subject, its
+*target*. The prefix ":.:" marks a subject in the registry's default context.
+"""
 
 from __future__ import annotations
 
@@ -48,8 +52,9 @@ _SOFT_DELETED_CODES = (40404, 40406)
 _MISSING_REFERENCE = re.compile(
     r"add (?:it as )?a reference|Undefined (?:name|schema)|Unknown type"
 )
-"""Matches the errors about a missing reference, of Ottla's registry and of Avro's libraries in
-other registries.
+"""Matches error messages about a missing schema reference.
+
+It covers the wording of Ottla's registry, and of the Avro libraries that other registries use.
 """
 
 
@@ -60,7 +65,7 @@ class KindChoice(StrEnum):
 
 
 def _require_non_empty(subject: str | None) -> str | None:
-    if subject is not None and not subject.strip():  # an unset shell variable
+    if subject is not None and not subject.strip():  # An unset shell variable expands to "".
         raise typer.BadParameter("it cannot be empty")
     return subject
 
@@ -97,7 +102,10 @@ NormalizeOption = Annotated[
 
 
 def _report_alias(subject: str, resolved: str) -> str:
-    """Return the subject that the registry has used, and report if an alias led to it."""
+    """Print a note if `subject` is an alias, and return `resolved`.
+
+    `resolved` is the subject's name in the registry's response.
+    """
     if resolved != subject.removeprefix(":.:"):
         note(visible(f"Subject {subject} is an alias of {resolved}."))
     return resolved
@@ -345,7 +353,7 @@ def _check_compatibility(
 
 
 def _add_reference_hint(refusal: str) -> str:
-    """Add the option --reference to an error about a missing reference."""
+    """Append a hint about --reference to an error message, if it is about a missing reference."""
     is_missing = _MISSING_REFERENCE.search(refusal)
     return f"{refusal} (use --reference NAME=SUBJECT[:VERSION])" if is_missing else refusal
 
@@ -373,7 +381,8 @@ def delete(
 
     executed = is_executed(dry_run, execute, by_default=True)
     client = registry_of(find_target(bootstrap), registry)
-    if target := client.alias_target(subject):  # other registries would delete the target
+    # Some other registries would delete the alias's target, instead of the alias.
+    if target := client.alias_target(subject):
         raise RegistryError(
             f"subject {subject!r} is an alias of {target!r}, so nothing is deleted; name that "
             f"subject, or first remove the alias with DELETE {client.url}/config/"
@@ -388,7 +397,8 @@ def delete(
         if permanent and must_ask(yes):
             confirm([f"Records that use {label} cannot be decoded afterwards."], "Delete")
         try:
-            client.call("DELETE", *path)  # a registry demands this before a permanent deletion
+            # A registry requires this soft deletion before a permanent one.
+            client.call("DELETE", *path)
         except RegistryError as error:
             if not permanent or error.code not in _SOFT_DELETED_CODES:
                 raise

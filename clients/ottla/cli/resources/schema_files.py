@@ -1,4 +1,4 @@
-"""Reads the file of a schema into the body of a request to a registry."""
+"""Reads a schema file, and builds the body of a request to the schema registry from it."""
 
 from __future__ import annotations
 
@@ -21,9 +21,11 @@ def read_schema(
 ) -> dict[str, Any]:
     """Return the body of a registry request for the schema in `file`.
 
-    `references` are NAME=SUBJECT or NAME=SUBJECT:VERSION, in the context of `parent`. A Protobuf
-    import that they do not name refers to the subject with the import's name, if that exists.
-    Serializers register imports under that name.
+    Each of `references` is NAME=SUBJECT or NAME=SUBJECT:VERSION. `parent` is the subject of the
+    schema itself, and referenced subjects are looked up in its registry context.
+
+    A Protobuf import need not be listed in `references`. If a subject has the import's path as its
+    name, its latest version is used, because serializers register imports under that name.
     """
     if str(file) == "-":
         name = "standard input"

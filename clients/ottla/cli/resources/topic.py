@@ -1,4 +1,7 @@
-"""`ottla topic create | list | describe | add-partitions`. topic_deletion.py has the others."""
+"""`ottla topic create | list | describe | add-partitions`.
+
+topic_deletion.py implements the commands that delete and undelete.
+"""
 
 from __future__ import annotations
 
@@ -90,12 +93,16 @@ def create(
     results: list[dict[str, Any]] = []
     failure: ProtocolError | None = None
     with common.admin(bootstrap) as admin:
-        admin.cluster.confirm([], required=False)  # a cut-off broker would only time out
+        # Use the broker with the newest metadata. A request to a broker that is cut off from the
+        # cluster would only time out.
+        admin.cluster.confirm([], required=False)
         for name in names:
             new = NewTopic(name, partitions or -1, replication_factor or -1, configs)
             try:
                 (created,) = admin.create_topics([new], validate_only=not execute)
-                # After a lost response, the client accepts "exists already", which has no numbers.
+                # If a response is lost, the client retries and treats TOPIC_ALREADY_EXISTS as
+                # success. That result has no topic id and no partition count. Somebody else may
+                # have created the topic, so check that it matches the request.
                 is_assumed = created.partitions < 0 and created.topic_id == NIL_UUID
                 if execute and is_assumed and not _matches_existing_topic(admin, new):
                     raise ProtocolError(
@@ -325,6 +332,7 @@ def _parse_config(text: str) -> tuple[str, str]:
 
 
 def _matches_existing_topic(admin: Admin, new: NewTopic) -> bool:
+    """Return whether the existing topic has the requested partitions, replicas and settings."""
     topic = admin.describe_topic(new.name)
     settings = (
         {entry.name: entry.value for entry in _topic_overrides(admin, topic)} if new.configs else {}
@@ -338,7 +346,7 @@ def _matches_existing_topic(admin: Admin, new: NewTopic) -> bool:
 
 def _partitions_text(created: CreatedTopic) -> str:
     if created.partitions < 0:
-        return ""  # an old broker does not report them
+        return ""  # An old broker does not report the partition count.
     noun = "partition" if created.partitions == 1 else "partitions"
     return f": {created.partitions} {noun}, replication factor {created.replication_factor}"
 
@@ -360,7 +368,7 @@ def _health_text(topic: TopicDescription) -> str:
 def _offset_bounds(
     admin: Admin, topic: TopicDescription
 ) -> dict[int, tuple[int | None, int | None]]:
-    """Return the first and the next offset of each partition that has a leader."""
+    """Return the log start offset and the end offset of each partition that has a leader."""
     from ottla.client.model import OffsetSpec
 
     led = [p.index for p in topic.partitions if p.leader_id is not None]
@@ -374,7 +382,7 @@ def _offset_bounds(
 
 
 def _topic_overrides(admin: Admin, topic: TopicDescription) -> list[ConfigEntry]:
-    """Return the settings that are set for this topic itself."""
+    """Return the settings that are set on this topic, without the defaults that it inherits."""
     from ottla.client.configs import ConfigResource, ResourceKind
 
     entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, topic.name))

@@ -1,4 +1,8 @@
-"""`ottla topic delete | delete-records | undelete`, and `ottla topic list --deleted`."""
+"""`ottla topic delete | delete-records | undelete`, and `ottla topic list --deleted`.
+
+Ottla keeps the logs of a deleted topic for a while (`ottla.topic.undelete.ms`), during which the
+topic can be *undeleted*. To *purge* a topic is to remove those logs at once.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ if TYPE_CHECKING:
     from ottla.protocol.extensions.deleted_topics import UndeletableTopic
 
 LOOK_SECONDS: Final = 3.0
-"""The time-out of optional requests, which only add to a question or a check."""
+"""The time-out of optional requests, whose results only improve a prompt or a check."""
 LEADERS_SECONDS: Final = 10.0
 """How long an undeletion waits until all partitions can be read."""
 _INTERNAL_TOPICS: Final = {
@@ -90,7 +94,9 @@ def delete(
     with common.admin(bootstrap) as admin:
         if execute and not is_explicit:
             _refuse_internal(bootstrap, names)
-        # The controller decides on a deletion, but a purge depends on this broker's list of topics.
+        # Check that the metadata is current. The controller validates an ordinary deletion itself.
+        # A purge chooses between a live and a deleted topic by the broker's topic list, so a
+        # majority of the brokers must confirm that list.
         admin.cluster.confirm(None if purge else [], required=execute and purge)
         deleted = _topics_to_purge(admin, names, topic_id) if purge else {}
         if not execute or must_ask(yes):
@@ -149,7 +155,8 @@ def _topics_to_purge(
 ) -> dict[str, UndeletableTopic]:
     """Return the deleted topics that --purge refers to.
 
-    Without an id, a name refers to the live topic if there is one.
+    Without --id, a name refers to the live topic of that name if one exists. Such names are left
+    out of the result.
     """
     deleted = admin.list_deleted_topics()
     if topic_id is not None:
@@ -180,6 +187,7 @@ def _deletion_lines(
 
 
 def _note_stopped_copies(bootstrap: str | None, names: Sequence[str]) -> None:
+    """Warn of each topic that a mirror has stopped copying from another cluster."""
     from ottla.protocol.calls.mirror import STOPPED
 
     for name in names:
@@ -253,14 +261,17 @@ def delete_records(
         indexes = partition or [p.index for p in admin.describe_topic(name).partitions]
         before_offsets: dict[TopicPartition, int] = {(name, index): offset for index in indexes}
         if position.moment is not None:
-            # The ends come first, so that a record that arrives after the search is kept.
+            # Read the end offsets before searching by time. If the search finds no record, all up
+            # to the end is deleted, and a later end could include a record that arrived after the
+            # search.
             ends = admin.deletable_ends(before_offsets)
             listed = admin.list_offsets(dict.fromkeys(before_offsets, position.moment.timestamp_ms))
             before_offsets = {
                 key: ends[key] if result.offset is None else min(result.offset, ends[key])
                 for key, result in listed.items()
             }
-        if execute and not is_explicit and name not in _INTERNAL_TOPICS:  # brokers refuse those
+        # Brokers refuse to delete records of Kafka's internal topics in any case.
+        if execute and not is_explicit and name not in _INTERNAL_TOPICS:
             _refuse_internal(bootstrap, [name])
         if execute and must_ask(yes):
             ranges = _deletable_ranges(admin, before_offsets)
@@ -270,7 +281,9 @@ def delete_records(
                 if offsets
             )
             confirm(lines, "Delete these records for good")
-            if deletes_all:  # records that arrive during the question were not shown
+            # Delete only the offsets that were shown, and keep records that arrived during the
+            # prompt.
+            if deletes_all:
                 before_offsets = {key: offsets.stop for key, offsets in ranges.items()}
         if execute:
             start_offsets = admin.delete_records(before_offsets)
@@ -301,7 +314,8 @@ def delete_records(
 def _check_policy(bootstrap: str | None, name: str, *, only_records: bool) -> None:
     """Raise ProtocolError if the topic's settings forbid the deletion.
 
-    This is the dry run, which Kafka's deletions lack. It needs the right to describe the settings.
+    Kafka's DeleteTopics and DeleteRecords requests have no dry run, so `--dry-run` uses this check
+    instead. If the settings cannot be read, it only prints a warning.
     """
     from ottla.client.configs import ConfigResource, ResourceKind
     from ottla.core.configs.topic_configs import DELETION_PROTECTION
@@ -329,7 +343,7 @@ def _check_policy(bootstrap: str | None, name: str, *, only_records: bool) -> No
 def _deletable_ranges(
     admin: Admin, before: Mapping[TopicPartition, int]
 ) -> dict[TopicPartition, range]:
-    """Return the offsets that each partition has below those in `before`."""
+    """Return, for each partition, the range of offsets that a deletion up to `before` would remove."""
     from ottla.client.model import OffsetSpec
 
     first = admin.list_offsets(dict.fromkeys(before, OffsetSpec.EARLIEST))
@@ -343,7 +357,10 @@ def _deletable_ranges(
 
 
 def _record_count(admin: Admin, name: str, partition_count: int) -> int:
-    """Return the number of offsets, which includes transaction markers and compacted records."""
+    """Return an upper bound of a topic's number of records.
+
+    This counts offsets, so it includes transaction markers and records that compaction has removed.
+    """
     from ottla.client.model import OffsetSpec
 
     everything = {(name, index): OffsetSpec.LATEST for index in range(partition_count)}
@@ -380,7 +397,8 @@ def undelete(
         topic = _select_deleted_topic(admin.list_deleted_topics(), name, topic_id)
         name = new_name or name
         created = admin.undelete_topic(topic, name, validate_only=not execute)
-        # After a lost response, the client accepts "exists already", also for another topic.
+        # If a response is lost, the client retries and treats TOPIC_ALREADY_EXISTS as success. The
+        # existing topic may be another one with the same name, so compare the topic ids.
         is_assumed = execute and created.topic_id != topic.topic_id
         if is_assumed and admin.describe_topic(name).topic_id != topic.topic_id:
             fail(f"another topic has the name '{name}'; choose a new name with --as")
@@ -397,7 +415,10 @@ def undelete(
 
 
 def _check_undeleted(admin: Admin, bootstrap: str | None, name: str, count: int) -> str | None:
-    """Wait until the partitions can be read. Returns why some cannot, or None."""
+    """Wait until an undeleted topic's partitions can be read.
+
+    Returns None on success, or an error message if some cannot be read within `LEADERS_SECONDS`.
+    """
     with _best_effort_admin(bootstrap, LEADERS_SECONDS) as waiting_admin:
         _record_count(waiting_admin, name, count)
         _note_open_transactions(bootstrap, name, count)
@@ -476,6 +497,7 @@ def _select_deleted_topic(
 
 
 def _refuse_internal(bootstrap: str | None, names: Sequence[str]) -> None:
+    """End the command if one of the topics stores the cluster's own state, schemas or audit log."""
     from ottla.client.configs import ConfigResource, ResourceKind
 
     contents = {**_INTERNAL_TOPICS, "_schemas": _SCHEMAS_CONTENT}
@@ -511,4 +533,4 @@ def _time_text(timestamp_ms: int) -> str:
     return time_text(timestamp_ms // 1000 * 1000)
 
 
-NameArgument = TopicArgument  # Release 0.3.0 used this name.
+NameArgument = TopicArgument  # An alias for programs written for Ottla 0.3.0.

@@ -1,4 +1,8 @@
-"""`ottla txn list | describe | producers | find-hanging | abort`."""
+"""`ottla txn list | describe | producers | find-hanging | abort`.
+
+A transaction is *hanging* if it is open in a partition, but no coordinator will ever end it
+(KIP-664). Consumers with read_committed cannot read past it.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ if TYPE_CHECKING:
 app = typer.Typer(no_args_is_help=True)
 
 OLDER_SECONDS = 900.0
-"""The longest time for which a transaction may be open by default (transaction.max.timeout.ms)."""
+"""The default of --older-than. It equals the default of transaction.max.timeout.ms."""
 
 TopicOption = Annotated[
     str | None, typer.Option("--topic", metavar="TOPIC", help="Default: all topics.")
@@ -231,7 +235,8 @@ def abort(
 
     execute = is_executed(dry_run, execute, by_default=False)
     with common.admin(bootstrap) as admin:
-        # To a replaced coordinator, a running transaction looks like a hanging one.
+        # Check that the metadata is current. A coordinator that has been replaced does not know
+        # about newer transactions, so a running transaction would look like a hanging one.
         admin.cluster.confirm(required=execute)
         matches = [
             producer

@@ -1,1 +1,1 @@
-"""The commands for users, rights, quotas and certificates."""
+"""The commands for users, ACLs, quotas and certificates."""

@@ -1,4 +1,11 @@
-"""`ottla acl allow | deny | list | remove | test`."""
+"""`ottla acl allow | deny | list | remove | test`.
+
+An *entry* is one ACL entry. `Group:NAME` is a principal for a group of users, not a consumer group.
+A user belongs to the groups that the cluster assigns to it, and to those in its OAuth token.
+
+`acl test` reads the entries and evaluates them in this process. It represents each access to test
+as an `Acl` too, and calls that a *request*.
+"""
 
 from __future__ import annotations
 
@@ -354,7 +361,7 @@ def decide(
 
 
 def _selected_permission(allowing: bool, denying: bool) -> AclPermission:
-    """Return the permission that --allow and --deny select. Both, or neither, select any."""
+    """Return the permission by which --allow and --deny filter. It is ANY for both or neither."""
     from ottla.core.security.acls import AclPermission
 
     if allowing == denying:
@@ -365,7 +372,11 @@ def _selected_permission(allowing: bool, denying: bool) -> AclPermission:
 def _note_other_groups(
     rules: AccessRules, decisions: Sequence[tuple[Acl, Decision]], groups: set[str]
 ) -> None:
-    """Name the groups that would change a decision. Only the user's token shows its groups."""
+    """Print the user groups whose membership would change one of the decisions.
+
+    The user's OAuth token may list further groups. This command cannot see that token, so its
+    result may differ from the broker's.
+    """
     from ottla.core.security.authorization import Rule
 
     for verb, is_allowed in (("deny", True), ("allow", False)):
@@ -394,7 +405,7 @@ def _note_other_groups(
 
 
 def _read_access_rules(admin: Admin) -> AccessRules | None:
-    """Return the rules by which the brokers decide, or None if they have no authorizer."""
+    """Return the ACLs and settings by which the brokers authorize, or None without an authorizer."""
     from ottla.client.configs import ConfigResource, ResourceKind
     from ottla.core.security.authorization import AccessRules
 
@@ -426,7 +437,7 @@ def _decide(rules: AccessRules | None, request: Acl, groups: Collection[str]) ->
         return Decision(True, Rule.NO_AUTHORIZER)
     client = rules.client(request.principal, request.host, groups)
     if request.operation is Operation.CREATE and request.resource is ResourceType.TOPIC:
-        # A client that may create in the cluster may create every topic.
+        # The Create permission on the cluster allows creating any topic.
         decision = client.decide(Operation.CREATE, ResourceType.CLUSTER, CLUSTER_NAME)
         if decision.is_allowed:
             return decision

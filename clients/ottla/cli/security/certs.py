@@ -1,4 +1,9 @@
-"""`ottla certs create | renew | revoke | list`."""
+"""`ottla certs create | renew | revoke | list`.
+
+These commands manage TLS certificates in a local folder (`--out`), and do not connect to a cluster.
+The folder has two certificate *authorities*: one signs the certificates of nodes, and the other
+those of clients.
+"""
 
 from __future__ import annotations
 
@@ -307,7 +312,10 @@ def _open_folder(path: Path) -> CertificateFolder:
 
 
 def require_cryptography(command: str) -> None:
-    """Raise ConfigError if the library that makes certificates is missing."""
+    """Raise ConfigError if the `cryptography` library is missing.
+
+    If a separately installed server has the library, the command is rerun there instead.
+    """
     require_posix(command)
     try:
         import cryptography  # noqa: F401

@@ -1,4 +1,8 @@
-"""`ottla quota describe | set | unset`."""
+"""`ottla quota describe | set | unset`.
+
+An *entity* is what a quota applies to: a user, a client id, a pair of both, or an IP address. In an
+entity, the name None stands for Kafka's default entity, which the `--any-…` options select.
+"""
 
 from __future__ import annotations
 
@@ -210,7 +214,10 @@ def _parse_change(text: str) -> tuple[str, float | None]:
 
 
 def _entity_columns(entities: Sequence[QuotaEntity]) -> dict[str, str]:
-    """Return the column of each entity type. Addresses get one only if an entity is one."""
+    """Return the table's column title for each entity type.
+
+    The column for IP addresses is included only if one of the entities is an address.
+    """
     from ottla.client.quotas import CLIENT_ID, IP, USER
 
     columns = {USER: "User", CLIENT_ID: "Client"}

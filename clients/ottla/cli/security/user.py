@@ -1,4 +1,10 @@
-"""`ottla user add | list | remove | password | join | leave | cut-off | readmit`."""
+"""`ottla user add | list | remove | password | join | leave | cut-off | readmit`.
+
+Passwords are SCRAM credentials, as in Kafka. Ottla adds an `Account` for each user, which stores
+the user's groups and whether the user is *cut off*. The groups are groups of users for ACLs
+(`Group:NAME`), not consumer groups. A user who is cut off has all connections closed, and cannot
+log in until an operator *readmits* the user.
+"""
 
 from __future__ import annotations
 
@@ -98,8 +104,8 @@ def add(
     from ottla.core.security.scram import ScramMechanism
 
     if password_file is not None:
-        # The file could have either password. A wrong guess would give the new user the
-        # administrator's password.
+        # Here, --password-file could mean the new user's password or the password with which the
+        # administrator logs in. A wrong guess would give the new user the administrator's password.
         raise typer.BadParameter(
             f"use --new-password-file for the password of {name}, and write --password-file with "
             "your own password before 'user'"
@@ -286,7 +292,8 @@ def change_password(
         raise ConfigError("log in with your current password: ottla --user NAME user password")
     password_field = {}
     with common.admin(target) as admin:
-        admin.describe_accounts([name])  # a wrong login fails before the question
+        # Log in first, so that a wrong current password fails before the prompt for the new one.
+        admin.describe_accounts([name])
         if execute:
             password = _new_password(name, new_password_file, generate=generate)
             _warn_if_unusual(password)
@@ -462,7 +469,11 @@ def readmit(
 
 
 def _check_confirmed(admin: Admin, unconfirmed: list[int]) -> None:
-    """Fail if a live broker lacks a change. Any other broker applies it before it joins again."""
+    """Report the brokers in `unconfirmed`, which have not confirmed that they applied a change.
+
+    Raises OttlaError if one of them is live, since it may still serve clients with the old state. A
+    stopped or fenced broker causes only a warning, because it applies the change before it rejoins.
+    """
     if not unconfirmed:
         return
     brokers = ", ".join(map(str, unconfirmed))
@@ -473,7 +484,10 @@ def _check_confirmed(admin: Admin, unconfirmed: list[int]) -> None:
 
 
 def _resolve_user_name(admin: Admin, text: str) -> str:
-    """Return the name without the prefix User:, unless a user has the whole name."""
+    """Return the user name that `text` means, by removing an optional prefix "User:".
+
+    The prefix is kept if a user exists whose name really begins with it.
+    """
     short = text.removeprefix("User:")
     if short == text:
         return text
@@ -495,7 +509,9 @@ def _describe_account(admin: Admin, text: str) -> Account:
 def _warn_if_unknown(admin: Admin, account: Account) -> None:
     """Warn of a user without a password or groups.
 
-    A mistyped name, or a name without its prefix, would otherwise look like a success.
+    Any name is accepted, because users with a certificate or a token need no password. Without the
+    warning, a mistyped name would look like a success. So would a name that lacks the prefix of its
+    identity provider.
     """
     if account.iterations or account.groups:
         return
@@ -526,7 +542,10 @@ def _ended_sessions_text(effect: CutOffEffect | None) -> str:
 
 
 def _broker_settings(admin: Admin) -> dict[str, str]:
-    """Return a broker's settings, or none if they cannot be read. They only serve warnings."""
+    """Return a broker's settings, or an empty dict if they cannot be read.
+
+    The settings are used only for warnings, so an error is ignored.
+    """
     from ottla.client.configs import ConfigResource, ResourceKind
 
     try:
@@ -540,7 +559,10 @@ def _broker_settings(admin: Admin) -> dict[str, str]:
 def _lockout_warnings(
     admin: Admin, *, removed: Collection[str] = (), leaver: str = "", left: Collection[str] = ()
 ) -> list[str]:
-    """Return a warning if the change leaves no super user who can log in with a password."""
+    """Return a warning if the change leaves no super user who can log in with a password.
+
+    The change either removes the users in `removed`, or takes one user out of some groups.
+    """
     super_users = {
         principal.strip() for principal in _broker_settings(admin).get("super.users", "").split(";")
     }
@@ -580,7 +602,11 @@ def _warn_or_ask(risks: list[str], action: str, *, asks: bool) -> None:
 
 
 def _command_hint(verb: str, *names: str) -> str:
-    """Return a command to suggest, in single quotes. Names in it therefore get double quotes."""
+    """Return an `ottla user` command to suggest in a message.
+
+    The command is put in single quotes, so names that need quoting get double quotes. If a name is
+    not safe in a shell even then, placeholders are printed instead of the names.
+    """
     words = [name if shlex.quote(name) == name else f'"{name}"' for name in names]
     if any(name.startswith("-") or not set(name).isdisjoint("'\"$`\\!\n") for name in names):
         words = ["USER", "GROUP"][: len(names)]

@@ -1,4 +1,9 @@
-"""What `ottla backup` and `ottla restore` print for people."""
+"""Prints the text output of `ottla backup` and `ottla restore`.
+
+The *archive* is the folder or bucket with a cluster's backups. A *restore point*, or *point*, is a
+consistent state in it, and its *generation* is its number. A point is *partial* if it lacks some
+records, and its `lacks` then gives the reason.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +30,11 @@ _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 
 
 def moment(timestamp_ms: int) -> str:
-    """Format a time with milliseconds, so that `--time` with it selects exactly this point."""
+    """Format a timestamp as ISO 8601 in UTC.
+
+    The text includes milliseconds, so that passing it to `--time` selects exactly the same restore
+    point.
+    """
     time = _EPOCH + timedelta(milliseconds=timestamp_ms)
     return time.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
@@ -77,6 +86,9 @@ def _restore_state_text(topic: TopicProgress) -> str:
 
 
 def expiry_text(expired: Expired | None) -> str:
+    """Describe what retention would delete from a restored topic once retention applies to it
+    again.
+    """
     if expired is None:
         return "the brokers do not report what retention deletes"
     text = "retention deletes nothing, since no record has expired"
@@ -97,7 +109,8 @@ def _duration_text(duration_ms: int) -> str:
 def print_points(points: Sequence[RestorePoint], *, shows_all: bool) -> None:
     """Print restore points.
 
-    Without `shows_all`, each cluster shows its oldest point, the named ones and the newest.
+    Without `shows_all`, only these points of each cluster are printed: the oldest, those with a
+    name, the latest complete one, and the newest `NEWEST_SHOWN`.
     """
     if not points:
         say("The archive has no restore point yet.")

@@ -1,6 +1,6 @@
-"""Prints the help of commands.
+"""Prints the `--help` text of all commands, in place of Typer's own.
 
-Typer's own help shows Python's types and ranges, and its layout differs from release to release.
+Typer's help exposes Python types and ranges, and its layout changes between Typer's releases.
 """
 
 from __future__ import annotations
@@ -52,7 +52,8 @@ def with_plain_help(app: typer.Typer) -> typer.Typer:
 def value_name(command: Any, parameter: Any) -> str:
     """Return the placeholder for the value of an argument or an option."""
     kinds = [get_type_hints(inspect.unwrap(command.callback)).get(parameter.name)]
-    for kind in kinds:  # grows by the members of unions and lists
+    # The list grows during the loop, to include the types inside unions and lists.
+    for kind in kinds:
         kinds += get_args(kind)
         if isinstance(kind, type) and issubclass(kind, Enum):
             return "|".join(str(choice.value) for choice in kind)
@@ -88,7 +89,7 @@ def _print_help(command: Any, context: Any) -> None:
     width = min(max(shutil.get_terminal_size().columns, 60), _WIDTH_MAX)
     lines = [" ".join(["Usage:", context.command_path, *command.collect_usage_pieces(context)])]
     for paragraph in inspect.cleandoc(command.help or "").replace("\f", "").split("\n\n"):
-        if paragraph.startswith(" "):  # an example
+        if paragraph.startswith(" "):  # An indented paragraph is an example, and is not rewrapped.
             lines.append(paragraph)
         else:
             lines += ["", textwrap.fill(" ".join(paragraph.split()), width, break_on_hyphens=False)]
@@ -110,7 +111,8 @@ def _print_help(command: Any, context: Any) -> None:
 def _help_sections(command: Any, context: Any) -> dict[str, list[tuple[str, str]]]:
     """Return the rows of each help section.
 
-    Commands come first, in the order of their panels. Commands of plugins have no panel.
+    Each row is a name and its help text. The sections of subcommands come first, one for each
+    `rich_help_panel`. Commands from plugins have no panel, and are listed under "Further commands".
     """
     sections: dict[str, list[tuple[str, str]]] = defaultdict(list)
     for name in command.list_commands(context) if isinstance(command, TyperGroup) else []:

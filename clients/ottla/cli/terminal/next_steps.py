@@ -1,7 +1,10 @@
 """Adds the options that select the user's cluster to the commands that Ottla suggests.
 
 After ``ottla topic delete orders --cluster staging``, the hint is ``ottla topic undelete orders
---cluster staging``. Without the option, it would change another cluster, or find none.
+--cluster staging``. Without the option, the suggested command would change another cluster, or find
+none.
+
+A `Step` is one step of a remedy that `ottla doctor` prints. It has a text, and may have a command.
 """
 
 from __future__ import annotations
@@ -29,7 +32,10 @@ _CONNECTING_COMMANDS: Final = frozenset(
 _QUOTED_COMMAND: Final = re.compile(r"(?<=')ottla [a-z][^'\n]*(?=')")
 
 own_options: dict[str, str] = {}
-"""The command's own --bootstrap and --data, if they were typed. One process runs one command."""
+"""The values of --bootstrap and --data, if the user typed them after the command's name.
+
+A global variable is enough, because a process runs only one command.
+"""
 
 
 def remember(context: Any, option: Any, value: Any) -> Any:
@@ -40,7 +46,10 @@ def remember(context: Any, option: Any, value: Any) -> Any:
 
 
 def command(*words: str) -> str:
-    """Return a command for the cluster in use, quoted for a shell."""
+    """Return an `ottla` command line with these words, plus the options that select the cluster.
+
+    The words are quoted for a shell.
+    """
     return _add_cluster_options(f"ottla {shlex.join(words)}")
 
 
@@ -70,20 +79,24 @@ def step_with_cluster(step: Step) -> Step:
         return replace(step, text=with_cluster(step.text))
     choice = _cluster_arguments(step.command)
     line = shlex.join(step.command)
-    # The arguments can contain quotes, so `with_cluster` would not find the end of the command.
+    # The command's arguments can contain quotes, so `with_cluster` would not find where it ends.
+    # Apply that function only to the text around the command.
     around = map(with_cluster, step.text.split(f"'{line}'"))
     words = ("ottla", *choice.leading, *step.command[1:], *choice.trailing)
     return replace(step, text=f"'{choice.applied_to(line)}'".join(around), command=words)
 
 
 def step_environment(step: Step) -> dict[str, str]:
-    """Return the variables that lead a step's command to the cluster, if no option can."""
+    """Return the environment variables that a step's command needs to reach the cluster.
+
+    They are needed if the user chose the cluster with --data, and the command lacks that option.
+    """
     return _cluster_arguments(step.command).environment if step.command else {}
 
 
 @dataclass(frozen=True, slots=True)
 class _ClusterArguments:
-    """What a command needs to reach the cluster in use."""
+    """The environment variables and options that a suggested command needs to reach the cluster."""
 
     environment: dict[str, str] = field(default_factory=dict)
     leading: list[str] = field(default_factory=list)
@@ -112,7 +125,8 @@ def _cluster_arguments(words: Sequence[str]) -> _ClusterArguments:
         options = {}
     elif name not in _LOCAL_OR_REMOTE_COMMANDS | _CONNECTING_COMMANDS:
         return choice
-    if user := options.pop("user", None):  # after `quota` or `acl`, --user has another meaning
+    # Put --user before the command's name. After `quota` or `acl`, it has another meaning.
+    if user := options.pop("user", None):
         choice.leading.extend(["--user", str(user)])
     if data and name in _CONNECTING_COMMANDS:
         choice.environment.update(dict.fromkeys(_overriding_variables(), ""), OTTLA_DATA=str(data))

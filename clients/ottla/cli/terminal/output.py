@@ -1,10 +1,11 @@
-"""What commands print: tables for people, JSON for programs, errors as one sentence.
+"""The functions with which commands print tables, JSON, plain text and errors.
 
 Results go to standard output, progress and errors to standard error. If the reader of the
 output ends (``| head``), the command ends without an error.
 
-Clients choose names, and a name must not control the terminal of an administrator. Every function
-here except `write` therefore prints control characters as escapes.
+Any client can choose a name, such as a group id, that contains escape sequences. Printing that name
+must not let the client control an administrator's terminal. Every function here except `write`
+therefore prints control characters as escapes.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from ottla.core.text.redaction import without_secrets
 
 _WIDTH_MAX = 10_000
 _COLUMN_PADDING = 3
-"""Maximum width of the blanks and lines beside a column."""
+"""The most characters of padding and borders that one table column adds."""
 _REPORT_AFTER_SECONDS = 1.0
 _REPORT_EVERY_SECONDS = 5.0
 _CONTROL_CHARACTERS = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
@@ -35,7 +36,8 @@ _CONTROL_CHARACTERS = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069
 def visible(text: str, keep: str = "") -> str:
     """Return `text` with its control characters as escapes, except those in `keep`.
 
-    JSON stays JSON: the characters that it allows unescaped get escapes of the form \\u009b.
+    Valid JSON remains valid. The control characters that JSON allows unescaped are replaced with
+    JSON's own escapes, such as \\u009b.
     """
 
     def escaped(found: re.Match[str]) -> str:
@@ -68,19 +70,23 @@ def flush() -> None:
 
 
 def say(text: str) -> None:
-    """Print plain text to standard output. Line ends stay, so pass names through `visible`."""
+    """Print a line of plain text to standard output.
+
+    Newlines and tabs are not escaped. Pass untrusted names through `visible` first, so that they
+    cannot add lines.
+    """
     with _exit_on_broken_pipe():
         sys.stdout.write(visible(text, keep="\n\t") + "\n")
         sys.stdout.flush()
 
 
 def suggest(text: str) -> None:
-    """Print a sentence that suggests 'ottla …', with the options that chose the cluster."""
+    """Print a sentence like `say`, and add the user's cluster options to each 'ottla …' in it."""
     say(with_cluster(text))
 
 
 def note(text: str) -> None:
-    """Print one line for people to standard error, in addition to the result."""
+    """Print a warning or another remark to standard error, with secrets removed."""
     with contextlib.suppress(OSError):
         sys.stderr.write(visible(without_secrets(with_cluster(text)), keep="\n\t") + "\n")
         sys.stderr.flush()
@@ -119,8 +125,8 @@ def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
         table.add_row(*(Text(cell) for cell in row))
     console = Console()
     if console.is_terminal:
-        # Sentences are wrapped. Words that do not fit make longer lines, which the terminal folds:
-        # no id, address or port is cut off.
+        # Make the table at least as wide as its longest words need, even if the terminal is
+        # narrower. The terminal then wraps the lines, and no id, address or port is cut off.
         console = Console(width=max(console.width, min_width))
     else:
         # A pipe has no width: cutting cells to 80 columns would lose what a script looks for.
@@ -134,14 +140,15 @@ def _exit_on_broken_pipe() -> Iterator[None]:
     try:
         yield
     except BrokenPipeError:
-        # Discard the buffered rest, which would raise the error again when the interpreter ends.
+        # Redirect standard output to /dev/null. Otherwise Python would flush the buffer at exit,
+        # and hit the same error again.
         with contextlib.suppress(OSError, ValueError, AttributeError):
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         raise ReaderGone from None
 
 
 class ReaderGone(typer.Exit):
-    """The reader of standard output has ended. The command ends too, but this is not a failure."""
+    """Standard output is a closed pipe, as after `| head`. The command ends with exit code 0."""
 
     def __init__(self) -> None:
         super().__init__(0)

@@ -17,7 +17,7 @@ _BAR_WIDTH: Final = 30
 
 
 def bar(share: float) -> str:
-    """Return a progress bar for a share from 0 to 1."""
+    """Return a progress bar as text, for a fraction from 0 to 1."""
     filled = round(share * _BAR_WIDTH)
     return f"[{'#' * filled}{'.' * (_BAR_WIDTH - filled)}] {share:4.0%}"
 
@@ -28,7 +28,11 @@ def bytes_bar(done_bytes: int, total_bytes: int) -> str:
 
 
 class ProgressLine:
-    """Replaces the last line on a terminal. Elsewhere, it prints a line at intervals."""
+    """A line of progress on standard error. Call the object with the new text to update it.
+
+    On a terminal, each text overwrites the previous one. Otherwise a new line is printed at most
+    once in `LINE_EVERY_SECONDS`.
+    """
 
     def __init__(self) -> None:
         self._is_terminal = sys.stderr.isatty()
@@ -48,7 +52,7 @@ class ProgressLine:
         sys.stderr.flush()
 
     def end(self) -> None:
-        """Leave the latest line, so that other text can follow."""
+        """Finish the line with its latest text, so that other output starts on a new line."""
         ending = ""
         if self._width:
             ending = "\n"
@@ -61,7 +65,7 @@ class ProgressLine:
 
 @contextlib.contextmanager
 def bytes_progress(doing: str) -> Iterator[Callable[[int, int], None]]:
-    """Yield a function that shows (done bytes, total bytes)."""
+    """Yield a function that takes the done bytes and the total bytes, and updates a progress bar."""
     line = ProgressLine()
     try:
         yield lambda done, total: line(f"{doing} {bytes_bar(done, total)}")

@@ -1,4 +1,9 @@
-"""What the commands of a local cluster print: tables, lines of JSON, a spinner."""
+"""Renders the output of `ottla status`, `ottla doctor` and `ottla up`, mostly with the Rich
+library.
+
+A *finding* is a problem that `ottla doctor` has detected. Its *remedy* consists of *steps*, which
+may contain commands to run.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +39,10 @@ def status_view(
     *,
     with_partitions: bool = False,
 ) -> RenderableType:
+    """Return the tables of a cluster's brokers and topics.
+
+    `rates` has the records per second of each topic. `problem` and `hint` are lines to add below.
+    """
     from rich.console import Group
     from rich.text import Text
 
@@ -60,8 +69,8 @@ def status_view(
 class _AdaptiveTable:
     """A table that leaves out columns, the least important first, until it fits the terminal.
 
-    A name or an address that is still too long is folded. Nothing is cut off, so that an address
-    can be copied from every terminal.
+    A name or an address that is still too long continues on the next line. Nothing is cut off, so
+    that an address can be copied from every terminal.
     """
 
     def __init__(self, columns: Sequence[_Column], rows: Sequence[Sequence[str]]) -> None:
@@ -78,7 +87,7 @@ class _AdaptiveTable:
         yield table
 
     def _table(self, level: int) -> Table:
-        """Return the table without the columns that are left out at this level."""
+        """Return the table without the columns whose `drop_order` is from 1 to `level`."""
         from rich import box
         from rich.table import Table
 
@@ -143,7 +152,8 @@ def _topics_table(status: ClusterStatus, rates: Mapping[str, float]) -> _Adaptiv
         _Column("partitions", right=True, drop_order=2),
         _Column("leaders", drop_order=1),
         _Column("in sync", right=True, drop_order=3),
-        # Not "records": transaction markers and compacted records have offsets too.
+        # The title is not "records", because this counts offsets. Transaction markers and records
+        # that compaction has removed have offsets too.
         _Column("offsets", right=True),
         *([_Column("records/s", right=True)] if rates else []),
     )
@@ -280,7 +290,7 @@ def finding_json(finding: Finding) -> dict[str, Any]:
 
 
 def _remedy_with_cluster(finding: Finding) -> str:
-    """Return the remedy, with commands that lead to the cluster in use."""
+    """Return a finding's remedy, with the user's cluster options added to its commands."""
     if not finding.steps:
         return with_cluster(finding.remedy)
     return remedy_text(map(step_with_cluster, finding.steps))
@@ -323,6 +333,7 @@ def print_json_line(value: object) -> None:
 
 
 def escape(text: str) -> str:
+    """Make untrusted text safe for Rich, by escaping its control characters and markup."""
     from rich.markup import escape
 
     return escape(visible(with_cluster(text)))
