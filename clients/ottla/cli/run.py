@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 
 class Level(StrEnum):
+    """The choices of --log-level."""
+
     DEBUG = "debug"
     INFO = "info"
     WARNING = "warning"
@@ -35,6 +37,8 @@ class Level(StrEnum):
 
 
 class Layout(StrEnum):
+    """The choices of --log-format."""
+
     TEXT = "text"
     JSON = "json"
 

@@ -219,15 +219,18 @@ def _removal_warning(
     from ottla.client.inspection.stopping import voter_states
     from ottla.core.identifiers import uuid_text
 
-    current = {state.node_id for state in voter_states(description) if state.is_current}
-    if node_id not in current:
+    healthy_ids = {state.node_id for state in voter_states(description) if state.is_current}
+    if node_id not in healthy_ids:
         return []
     voter = next(voter for voter in description.voters if voter.node_id == node_id)
     if directory_id not in (None, voter.directory_id):
         return []  # the quorum refuses the removal
-    count = len(description.voters) - 1
-    spare = max(len(current) - 1 - (count // 2 + 1), 0)
-    lines = [f"Voter {node_id} is healthy. Without it, {spare} of {count} voters may fail."]
+    remaining_count = len(description.voters) - 1
+    tolerated_failures = max(len(healthy_ids) - 1 - (remaining_count // 2 + 1), 0)
+    lines = [
+        f"Voter {node_id} is healthy. Without it, {tolerated_failures} of {remaining_count} "
+        "voters may fail."
+    ]
     listeners = description.listeners.get(node_id, {})
     if voter.directory_id is not None and "RAFT" in listeners:
         options = "".join(

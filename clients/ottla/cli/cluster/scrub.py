@@ -215,14 +215,14 @@ def _wait_for_scrub(
     current statuses. Returns the last statuses. If the scrub could not start on a broker, the
     result contains that broker's original error instead of its current status.
     """
-    missed = {broker.broker_id: broker for broker in started if not broker.directories}
+    not_started = {broker.broker_id: broker for broker in started if not broker.directories}
     sizes: dict[tuple[int, str], int] = {}
     line = ProgressLine()
     last_ranges, changed_at = None, time.monotonic()
     try:
         while True:
             time.sleep(POLL_SECONDS)
-            statuses = [missed.get(broker.broker_id, broker) for broker in read()]
+            statuses = [not_started.get(broker.broker_id, broker) for broker in read()]
             damage = [part for broker in statuses for part in broker.damage]
             if any(broker.is_running for broker in statuses):
                 bytes_left = 0
@@ -240,7 +240,7 @@ def _wait_for_scrub(
             states += [
                 "absent"
                 for broker in statuses
-                if not broker.directories and broker.broker_id not in missed
+                if not broker.directories and broker.broker_id not in not_started
             ]
             timeout_s = max((PATIENCE_SECONDS.get(state, 0) for state in states), default=0)
             if time.monotonic() - changed_at >= timeout_s:

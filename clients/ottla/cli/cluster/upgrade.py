@@ -69,8 +69,10 @@ def _read_levels(admin: Admin) -> Levels:
     stopped = {
         broker.broker_id for broker in registered if broker.fenced
     } - voter_ids | _silent_voter_ids(voters)
-    others = voter_ids - brokers.keys() - stopped
-    controllers = admin.describe_controller_levels(sorted(others)) if others else {}
+    controller_only_ids = voter_ids - brokers.keys() - stopped
+    controllers = (
+        admin.describe_controller_levels(sorted(controller_only_ids)) if controller_only_ids else {}
+    )
     nodes: dict[int, BrokerLevels | NodeLevels] = {**brokers, **controllers}
     finalized = max(levels.finalized for levels in brokers.values())
     latest = max(levels.level_max for levels in nodes.values())
@@ -78,7 +80,7 @@ def _read_levels(admin: Admin) -> Levels:
         dict(sorted(nodes.items())),
         {
             node_id: "stopped" if node_id in stopped else "unknown"
-            for node_id in sorted((stopped | others) - nodes.keys())
+            for node_id in sorted((stopped | controller_only_ids) - nodes.keys())
         },
         finalized,
         latest,
@@ -110,9 +112,11 @@ def _finalize_obstacle(
     Ottla's first release does not recognize later levels, so this function first checks the highest
     level of each node itself.
     """
-    behind = [node for node, levels in nodes.items() if levels.level_max < level]
-    if behind:
-        return f"nodes {behind} run a release that does not support level {level}: upgrade them"
+    outdated_ids = [node for node, levels in nodes.items() if levels.level_max < level]
+    if outdated_ids:
+        return (
+            f"nodes {outdated_ids} run a release that does not support level {level}: upgrade them"
+        )
     try:
         admin.finalize_level(level, validate_only=True)
     except ProtocolError as error:

@@ -104,11 +104,11 @@ def caveats(line: CommandLine) -> list[str]:
     The list is empty if the translation is equivalent.
     """
     command = " ".join(line.command)
-    proven, used = TESTED_OPTIONS.get((line.tool, command), "").split(), used_options(line)
-    if not proven or proven[0] not in used:
+    tested, used = TESTED_OPTIONS.get((line.tool, command), "").split(), used_options(line)
+    if not tested or tested[0] not in used:
         untested = "No test compares this with the other tool, whose defaults may differ."
-    elif others := sorted(used.difference(proven)):
-        names = dict.fromkeys(re.sub("=.*", "", option) for option in others)
+    elif untested_options := sorted(used.difference(tested)):
+        names = dict.fromkeys(re.sub("=.*", "", option) for option in untested_options)
         untested = f"No test compares this use of {', '.join(names)} with {line.tool}."
     else:
         return line.caveats

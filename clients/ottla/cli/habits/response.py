@@ -23,18 +23,18 @@ _READ_ONLY_COMMANDS: Final = frozenset(
 )
 
 
-def resolve_arguments(arguments: Sequence[str], tree: RootGroupLoader) -> list[str] | None:
+def resolve_arguments(arguments: Sequence[str], load_root: RootGroupLoader) -> list[str] | None:
     """Return the arguments to run, or None after reporting that the usage is wrong."""
-    line = translate(arguments, tree)
+    line = translate(arguments, load_root)
     if line is None:
         return list(arguments)
     if line.error and not line.is_translated:
         fail(line.error)
         return None
-    for doubt in line.ambiguities:
-        note(f"warning: {doubt.warning}.")
-        if doubt.question and not line.is_translated:
-            confirm_on_terminal(doubt.question)
+    for ambiguity in line.ambiguities:
+        note(f"warning: {ambiguity.warning}.")
+        if ambiguity.question and not line.is_translated:
+            confirm_on_terminal(ambiguity.question)
     if not line.is_translated:
         return list(arguments)
     commands = [shlex.join(["ottla", *part.words]) for part in (line, *line.further_commands)]

@@ -43,19 +43,19 @@ def add(line: CommandLine) -> None:
 
 def remove(line: CommandLine) -> None:
     """Translate a command line that removes ACL entries."""
-    is_script = _is_kafka_acls(line)
-    chosen = [
+    is_kafka_acls = _is_kafka_acls(line)
+    principals = [
         (permission, principal)
         for permission in ("allow", "deny")
         for principal in _principals(line, permission)
     ]
-    grants = _grants(line, default="all" if is_script and chosen else "any")
+    grants = _grants(line, default="all" if is_kafka_acls and principals else "any")
     commands = []
-    for permission, principal in chosen:
-        hosts = _host_options(line, permission) or ([("--host", "*")] if is_script else [])
+    for permission, principal in principals:
+        hosts = _host_options(line, permission) or ([("--host", "*")] if is_kafka_acls else [])
         options = [(f"--{permission}",), *hosts]
         commands += [_acl_command(line, "remove", [principal, *grant], options) for grant in grants]
-    if not chosen:
+    if not principals:
         filters = [
             [(f"--{permission}",), *hosts]
             for permission in ("allow", "deny")
@@ -63,11 +63,11 @@ def remove(line: CommandLine) -> None:
         ]
         for options in filters or [[]]:
             commands += [_acl_command(line, "remove", ["any", *grant], options) for grant in grants]
-        if is_script and any(grant[0] != "any" for grant in grants):
+        if is_kafka_acls and any(grant[0] != "any" for grant in grants):
             line.differences.append("Without a principal, kafka-acls removes every operation.")
     if not line.values("confirmed") and not line.has("--dry-run"):
         line.caveats.append("Ottla removes the entries without asking; --dry-run shows them first.")
-    if not is_script and not line.values("literal") and not line.has("--prefix"):
+    if not is_kafka_acls and not line.values("literal") and not line.has("--prefix"):
         line.caveats.append("For a named resource, rpk also removes prefixes; these need --prefix.")
     _replace_commands(line, commands)
 

@@ -35,44 +35,44 @@ _FREE_TEXT: Final = ("TEXT", "KEY", "FORMAT")
 """
 
 
-def translate(arguments: Sequence[str], tree: RootGroupLoader) -> CommandLine | None:
+def translate(arguments: Sequence[str], load_root: RootGroupLoader) -> CommandLine | None:
     """Translate a command line. Returns None if it has no known command.
 
     Ottla's parser then reports the error.
     """
-    root = tree(arguments[0] if arguments else "")
+    root = load_root(arguments[0] if arguments else "")
     words = list(arguments)
     if words and not words[0].startswith("-") and root.get_command(None, words[0]) is None:
         words = _replace_start(words, table.TOOL_NAME_PATTERN, "")
     names_tool = len(words) < len(arguments)
-    front, moved, words = _split_leading_options(words, root)
+    global_options, connection_options, words = _split_leading_options(words, root)
     tool = "".join(map(equivalence.parse_tool_name, arguments[:1] if names_tool else words[:1]))
-    if _ottla_command(words, tree) is None:
+    if _ottla_command(words, load_root) is None:
         for pattern, replacement in table.SYNONYMS.items():
             words = _replace_start(words, pattern, replacement)
             if len(words) > 3 and re.fullmatch(table.OPTIONS_BEFORE_SUBCOMMAND, words[1]):
-                moved, words = moved + words[1:3], [words[0], *words[3:]]
-    for foreign_command, rest in _matching_commands(words, tree, names_tool=names_tool):
-        reader = _LineParser(foreign_command, _find_command(foreign_command.command, tree))
-        line = reader.read([*moved, *rest])
+                connection_options, words = connection_options + words[1:3], [words[0], *words[3:]]
+    for foreign_command, rest in _matching_commands(words, load_root, names_tool=names_tool):
+        reader = _LineParser(foreign_command, _find_command(foreign_command.command, load_root))
+        line = reader.read([*connection_options, *rest])
         if all(
             any(re.fullmatch(need, option) for option in reader.seen_options)
             for need in foreign_command.required_options.split()
         ):
-            line.global_options, line.tool = front, tool
-            line.is_translated |= [*front, *line.command, *rest] != list(arguments)
+            line.global_options, line.tool = global_options, tool
+            line.is_translated |= [*global_options, *line.command, *rest] != list(arguments)
             if line.is_translated:
                 reader.complete()
             else:
                 line.ambiguities += _ignored_values(line.options, reader.ottla_options)
             line.ambiguities += _ignored_values(
-                _global_option_values(front, root), _options_of(root)
+                _global_option_values(global_options, root), _options_of(root)
             )
             return line
-    if [*front, *moved, *words] != list(arguments):
-        known = words[:1] if words and tree(words[0]).get_command(None, words[0]) else []
+    if [*global_options, *connection_options, *words] != list(arguments):
+        known = words[:1] if words and load_root(words[0]).get_command(None, words[0]) else []
         line = CommandLine(known, options=[("--help",)], is_translated=True)
-        if moved or set(words[len(known) :]).difference(_HELP):
+        if connection_options or set(words[len(known) :]).difference(_HELP):
             line.differences.append("Ottla has no command that corresponds to this one.")
         return line
     return None
@@ -97,27 +97,27 @@ def _split_leading_options(words: list[str], root: Any) -> tuple[list[str], list
     Returns Ottla's own options, other tools' connection options, and the remaining words.
     """
     root_options = _options_of(root)
-    front: list[str] = []
-    moved: list[str] = []
+    global_options: list[str] = []
+    connection_options: list[str] = []
     while words:
         name, has_value, _ = words[0].partition("=")
         if name in root_options:
-            count, target = 1 if has_value or root_options[name].is_flag else 2, front
+            count, target = 1 if has_value or root_options[name].is_flag else 2, global_options
         elif re.fullmatch(table.OPTIONS_BEFORE_COMMAND, name):
-            count, target = 1 if has_value else 2, moved
+            count, target = 1 if has_value else 2, connection_options
         else:
             break
         target += words[:count]
         words = words[count:]
-    return front, moved, words
+    return global_options, connection_options, words
 
 
-def _ottla_command(words: list[str], tree: RootGroupLoader) -> str | None:
+def _ottla_command(words: list[str], load_root: RootGroupLoader) -> str | None:
     """Return the Ottla command that the first words spell, such as "topic list", or None.
 
     A group without a subcommand, such as "topic", also returns None.
     """
-    command = tree(words[0]) if words and not words[0].startswith("-") else None
+    command = load_root(words[0]) if words and not words[0].startswith("-") else None
     for count, word in enumerate(words, start=1):
         command = command and command.get_command(None, word)
         if command is None or command.context_settings.get("ignore_unknown_options"):
@@ -128,13 +128,13 @@ def _ottla_command(words: list[str], tree: RootGroupLoader) -> str | None:
 
 
 def _matching_commands(
-    words: list[str], tree: RootGroupLoader, *, names_tool: bool
+    words: list[str], load_root: RootGroupLoader, *, names_tool: bool
 ) -> Iterator[tuple[ForeignCommand, list[str]]]:
     """Yield the table's commands that begin like `words`, each with the remaining words.
 
     Ottla's own command has precedence, unless the line began with the name of another tool.
     """
-    ottla_command = _ottla_command(words, tree)
+    ottla_command = _ottla_command(words, load_root)
     if (ottla_command is None or names_tool) and set(words).difference(_HELP):
         for foreign_command in table.FOREIGN_COMMANDS:
             if (count := _match_start(words, foreign_command.typed)) is not None:
@@ -143,8 +143,8 @@ def _matching_commands(
         yield ForeignCommand(ottla_command, ottla_command), words[len(ottla_command.split()) :]
 
 
-def _find_command(path: str, tree: RootGroupLoader) -> Any:
-    command = tree(path.partition(" ")[0])
+def _find_command(path: str, load_root: RootGroupLoader) -> Any:
+    command = load_root(path.partition(" ")[0])
     for word in path.split():
         command = command.get_command(None, word)
     return command
@@ -159,8 +159,8 @@ def _options_of(command: Any) -> dict[str, Any]:
     }
 
 
-def _global_option_values(front: list[str], root: Any) -> Iterator[tuple[str, ...]]:
-    root_options, words = _options_of(root), iter(front)
+def _global_option_values(global_options: list[str], root: Any) -> Iterator[tuple[str, ...]]:
+    root_options, words = _options_of(root), iter(global_options)
     for word in words:
         name, has_value, value = word.partition("=")
         if not root_options[name].is_flag:

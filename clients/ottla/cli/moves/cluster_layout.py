@@ -44,6 +44,7 @@ class ClusterLayout:
     """The free space of each broker for which it is known."""
     drained: frozenset[int] = frozenset()
     ongoing: Mapping[tuple[str, int], OngoingReassignment] = field(default_factory=dict)
+    """The running reassignments, by topic and partition index."""
     cordoned: frozenset[int] = frozenset()
     """The brokers whose online log directories are all cordoned."""
 
@@ -94,13 +95,13 @@ class ClusterLayout:
 
         if broker_id not in self.free_bytes:
             return None
-        expected = sum(
+        incoming_bytes = sum(
             bytes_of(self.sizes, *key, reassignment.replicas)
             - bytes_of(self.sizes, *key, (broker_id,))
             for key, reassignment in self.ongoing.items()
             if broker_id in reassignment.adding
         )
-        return int(FREE_SHARE_MAX * self.free_bytes[broker_id]) - expected
+        return int(FREE_SHARE_MAX * self.free_bytes[broker_id]) - incoming_bytes
 
     @property
     def hidden_topics(self) -> set[str]:

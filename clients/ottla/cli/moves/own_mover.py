@@ -55,6 +55,7 @@ def check_targets(admin: Admin, targets: Targets) -> None:
 
 
 def plan_changes(admin: Admin, targets: Targets) -> list[Change]:
+    """Return the changes that lead from the current replicas to `targets`, after checking them."""
     changes = changes_to(layout_of(admin).partitions({topic for topic, _ in targets}), targets)
     check_targets(admin, targets)
     return changes

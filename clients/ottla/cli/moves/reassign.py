@@ -215,12 +215,14 @@ def apply(
             changes = admin.reassign(targets, rate=rate, validate_only=True)
         else:
             changes = plan_changes(admin, targets)
-    if fewer := [
+    if shrinking := [
         f"{change.topic}-{change.index}"
         for change in changes
         if len(change.after) < len(change.before)
     ]:
-        warning = f"warning: the plan lowers the replication factor of {named('partition', fewer)}."
+        warning = (
+            f"warning: the plan lowers the replication factor of {named('partition', shrinking)}."
+        )
         if execute and must_ask(yes):
             confirm([warning], "Apply it")
         else:
@@ -392,8 +394,12 @@ def cancel(
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         has_goals = admin.has_goals()
-        if idle := set(topics or ()) - {topic for topic, _ in _moving_partitions(admin, topics)}:
-            admin.describe_topics(sorted(idle))  # Raises an error if a topic's name is mistyped.
+        if unmoving_topics := set(topics or ()) - {
+            topic for topic, _ in _moving_partitions(admin, topics)
+        }:
+            admin.describe_topics(
+                sorted(unmoving_topics)
+            )  # Raises an error if a topic's name is mistyped.
         if not has_goals:
             goals = []
         elif indexes:

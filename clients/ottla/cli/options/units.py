@@ -113,6 +113,7 @@ def end_position(text: str, option: str) -> Position:
 
 
 def is_future(found: Moment) -> bool:
+    """Return whether a time is later than now, by more than clocks may differ."""
     return found.timestamp_ms > _now_ms() + _CLOCK_SKEW_MS
 
 

@@ -93,6 +93,7 @@ def partitions_of(session: Session, topic: str, partition: int | None) -> list[i
 
 
 def follow_from(session: Session, partition: int | None, *, from_beginning: bool) -> None:
+    """Print records as they arrive, starting at the beginning or the end of each partition."""
     from ottla.client.model import OffsetSpec
 
     if not from_beginning and sys.stderr.isatty():

@@ -40,6 +40,7 @@ class Session:
     wanted: Callable[[str], Filter | None]
     """Returns the filter for a topic, or None if all its records are printed."""
     show: RecordPrinter
+    """Prints a record when it is called, and counts the printed records."""
     interrupted: list[int]
     """The signals that were received. The list is empty until the first Ctrl-C."""
 

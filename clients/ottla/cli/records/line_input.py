@@ -228,14 +228,14 @@ def examine(
     cr_ends = encoding != BINARY and _has_cr_alone(Utf8Stream(stream, Form(encoding)))
     stream.seek(start)
     form = Form(encoding, cr_ends)
-    last = number = 0
-    not_utf8: int | None = None
+    last_filled_line = number = 0
+    first_non_utf8_line: int | None = None
     is_text = True
     try:
         for number, line in lines_of(stream, form):
             if not line:
                 continue
-            last = number
+            last_filled_line = number
             try:
                 if separator is not None and separator not in line:
                     raise ConfigError(f"has no key separator '{separator.decode()}'")
@@ -243,20 +243,21 @@ def examine(
             except ConfigError as error:
                 raise ConfigError(f"{name}, line {number} {error}; nothing was sent") from None
             if encoding is None and not _is_utf8(line):
-                not_utf8 = not_utf8 or number
+                first_non_utf8_line = first_non_utf8_line or number
                 is_text = is_text and _CONTROL_CHARACTERS.search(line) is None
     except UnicodeError:
         raise ConfigError(
             f"{name}, after line {number}: this is not {encoding or 'UTF-16'} text; nothing was "
             "sent"
         ) from None
-    if not_utf8 is not None and is_text:
+    if first_non_utf8_line is not None and is_text:
         raise ConfigError(
-            f"{name}, line {not_utf8} is not UTF-8, and nothing was sent; name the encoding, for "
-            "example --encoding cp1252, or send the bytes as they are with --encoding binary"
+            f"{name}, line {first_non_utf8_line} is not UTF-8, and nothing was sent; name the "
+            "encoding, for example --encoding cp1252, or send the bytes as they are with "
+            "--encoding binary"
         )
     stream.seek(start)
-    return Form(encoding, cr_ends, last, number - last)
+    return Form(encoding, cr_ends, last_filled_line, number - last_filled_line)
 
 
 def _has_cr_alone(stream: ByteStream) -> bool:

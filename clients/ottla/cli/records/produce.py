@@ -339,7 +339,7 @@ def _send_lines(
     # Ctrl-C is the normal way to end typed input or an endless pipe. It is an error for a file,
     # which was not sent completely. It is also an error for piped input in a transaction, which
     # must not commit only a part of that input.
-    needs_end = is_checked or (producer.transactional_id is not None and not stream.isatty())
+    must_reach_end = is_checked or (producer.transactional_id is not None and not stream.isatty())
     try:
         for number, line in lines:
             try:
@@ -365,7 +365,7 @@ def _send_lines(
             f"{_flush_and_summarize(producer)}; the rest cannot be decoded: {error}"
         ) from None
     except KeyboardInterrupt:
-        if needs_end:
+        if must_reach_end:
             raise OttlaError(
                 f"Ctrl-C interrupted the input; {_flush_and_summarize(producer)}"
             ) from None

@@ -74,14 +74,14 @@ class RecordReader:
         The first line that is not blank decides. Blank lines before it are held back until then,
         because they are sent if the lines are plain values, and skipped if the lines are records.
         """
-        first = []
+        held_lines = []
         if self.reads_records is None and self.has_json_option:
             for number, line in islice(lines, _WAITING_LINES_MAX):
-                first.append((number, line))
+                held_lines.append((number, line))
                 if not _is_blank(line):
                     self.reads_records = self._detect_json_records(number, line)
                     break
-        yield from first
+        yield from held_lines
         yield from lines
 
     def read(self, number: int, line: bytes) -> NewRecord | None:

@@ -74,13 +74,17 @@ class StoredRecords:
     def _resolve_position(self, position: Position | None) -> Mapping[int, int]:
         return {} if position is None else self._log.positions(position, self.ranges)
 
-    def _scan_batches(self, scan: Scan, left: int | None) -> Iterator[list[ConsumerRecord]]:
+    def _scan_batches(
+        self, scan: Scan, remaining_count: int | None
+    ) -> Iterator[list[ConsumerRecord]]:
         shown_at = time.monotonic()
-        while not scan.is_done and left != 0 and not self._is_interrupted():
-            records = scan.step(min(left or _STEP_RECORDS, _STEP_RECORDS), seconds=_STEP_SECONDS)
+        while not scan.is_done and remaining_count != 0 and not self._is_interrupted():
+            records = scan.step(
+                min(remaining_count or _STEP_RECORDS, _STEP_RECORDS), seconds=_STEP_SECONDS
+            )
             yield records
-            if left is not None:
-                left -= len(records)
+            if remaining_count is not None:
+                remaining_count -= len(records)
             if records:
                 shown_at = time.monotonic()
             elif time.monotonic() - shown_at >= _PROGRESS_SECONDS and sys.stderr.isatty():

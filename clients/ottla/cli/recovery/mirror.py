@@ -457,7 +457,7 @@ def _wait_until_caught_up(
     try:
         while True:
             statuses = read()
-            behind = [
+            unready = [
                 status
                 for status in statuses
                 if status.has_failed or not status.has_caught_up(lag_ms_max)
@@ -465,18 +465,18 @@ def _wait_until_caught_up(
             if any(
                 (status.topics and not status.has_records(lag_ms_max))
                 or (status.is_syncing and not status.has_failed)
-                for status in behind
+                for status in unready
             ):
                 last_lagging_s = time.monotonic()
             if (
-                not behind
+                not unready
                 or time.monotonic() - last_lagging_s >= PATIENCE_SECONDS
-                or any(status.link.is_paused for status in behind)
-                or any(topic.state == STOPPED for status in behind for topic in status.topics)
+                or any(status.link.is_paused for status in unready)
+                or any(topic.state == STOPPED for status in unready for topic in status.topics)
                 or (timeout is not None and time.monotonic() - started >= timeout)
             ):
                 return statuses
-            line(next(iter(behind[0].problems), "") or mirror_view.progress(behind[0]))
+            line(next(iter(unready[0].problems), "") or mirror_view.progress(unready[0]))
             time.sleep(POLL_SECONDS)
     finally:
         line.end()

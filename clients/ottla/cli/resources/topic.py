@@ -357,11 +357,11 @@ def _broker_ids_text(brokers: tuple[int, ...]) -> str:
 
 def _health_text(topic: TopicDescription) -> str:
     leaderless = sum(partition.leader_id is None for partition in topic.partitions)
-    behind = sum(partition.under_replicated for partition in topic.partitions)
+    under_replicated = sum(partition.under_replicated for partition in topic.partitions)
     if leaderless:
         return f"{leaderless} of {len(topic.partitions)} without leader"
-    if behind:
-        return f"{behind} of {len(topic.partitions)} under-replicated"
+    if under_replicated:
+        return f"{under_replicated} of {len(topic.partitions)} under-replicated"
     return "in sync"
 
 

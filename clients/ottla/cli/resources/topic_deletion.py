@@ -343,7 +343,7 @@ def _check_policy(bootstrap: str | None, name: str, *, only_records: bool) -> No
 def _deletable_ranges(
     admin: Admin, before: Mapping[TopicPartition, int]
 ) -> dict[TopicPartition, range]:
-    """Return, for each partition, the range of offsets that a deletion up to `before` would remove."""
+    """Return each partition's offsets that a deletion up to `before` would remove."""
     from ottla.client.model import OffsetSpec
 
     first = admin.list_offsets(dict.fromkeys(before, OffsetSpec.EARLIEST))

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 app = typer.Typer(no_args_is_help=True)
 
 DENIED: Final = 1
+"""The exit code of `acl test` if an operation is denied."""
 GROUPS_SHOWN_MAX: Final = 10
 
 PrincipalArgument = Annotated[
@@ -405,7 +406,7 @@ def _note_other_groups(
 
 
 def _read_access_rules(admin: Admin) -> AccessRules | None:
-    """Return the ACLs and settings by which the brokers authorize, or None without an authorizer."""
+    """Return the ACLs and settings that the brokers enforce, or None without an authorizer."""
     from ottla.client.configs import ConfigResource, ResourceKind
     from ottla.core.security.authorization import AccessRules
 

@@ -41,6 +41,7 @@ app = typer.Typer(no_args_is_help=True)
 ITERATIONS_MIN: Final = 4096
 ITERATIONS_MAX: Final = 16384
 GENERATED_BYTES: Final = 24
+"""The number of random bytes in a generated password."""
 UserArgument = Annotated[
     str, typer.Argument(metavar="USER", help="The name, as in access control entries.")
 ]

@@ -65,7 +65,7 @@ class ProgressLine:
 
 @contextlib.contextmanager
 def bytes_progress(doing: str) -> Iterator[Callable[[int, int], None]]:
-    """Yield a function that takes the done bytes and the total bytes, and updates a progress bar."""
+    """Yield a function of (done bytes, total bytes) that updates a bar labelled `doing`."""
     line = ProgressLine()
     try:
         yield lambda done, total: line(f"{doing} {bytes_bar(done, total)}")
