@@ -132,14 +132,20 @@ class ClusterClock:
 
     def set_time(self, time: ClusterTime) -> None:
         """Record the cluster's time that this node has just received from the controller."""
-        now_ms, before, since_ms = self.now_ms(), self._received, None
+        now_ms, previous, differs_since_ms = self.now_ms(), self._received, None
         if abs(self.machine.timestamp_ms() - time.timestamp_ms) > TOLERANCE_MS:
-            since_ms = now_ms - _OVERRULE_AFTER_MS if before is None else before.differs_since_ms
-            since_ms = now_ms if since_ms is None else since_ms
-        is_lasting = since_ms is not None and now_ms - since_ms >= _OVERRULE_AFTER_MS
-        self._received = _ReceivedTime(time, now_ms, since_ms, time.has_majority and is_lasting)
-        exact_ms = time.timestamp_ms - now_ms
-        agreeing_ms = range(exact_ms - TOLERANCE_MS, exact_ms + TOLERANCE_MS + 1)
+            differs_since_ms = (
+                now_ms - _OVERRULE_AFTER_MS if previous is None else previous.differs_since_ms
+            )
+            differs_since_ms = now_ms if differs_since_ms is None else differs_since_ms
+        is_lasting = (
+            differs_since_ms is not None and now_ms - differs_since_ms >= _OVERRULE_AFTER_MS
+        )
+        self._received = _ReceivedTime(
+            time, now_ms, differs_since_ms, time.has_majority and is_lasting
+        )
+        cluster_offset_ms = time.timestamp_ms - now_ms
+        agreeing_ms = range(cluster_offset_ms - TOLERANCE_MS, cluster_offset_ms + TOLERANCE_MS + 1)
         self._agreeing_offsets_ms = range(0) if self._received.is_overruled else agreeing_ms
 
     def time(self) -> ClusterTime | None:

@@ -109,11 +109,11 @@ def _headers_before_failure(headers: Sequence[Header]) -> tuple[Header, ...]:
     Only the last dead letter header of each name is removed. If the failed record was itself a dead
     letter, its earlier headers are thus kept.
     """
-    added = {name: index for index, (name, _) in enumerate(headers)}
+    last_index = {name: index for index, (name, _) in enumerate(headers)}
     return tuple(
         (name, value)
         for index, (name, value) in enumerate(headers)
-        if not (name.startswith((names.PREFIX, "ottla_dlt-")) and added[name] == index)
+        if not (name.startswith((names.PREFIX, "ottla_dlt-")) and last_index[name] == index)
     )
 
 

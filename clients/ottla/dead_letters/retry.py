@@ -38,6 +38,7 @@ from ottla.dead_letters.reader import Reader, starting_at
 TRANSACTION_LETTERS_MAX = 200
 TRANSACTION_BYTES = 4 * 1024 * 1024  # the record that reaches this size is the last one
 REMEMBERED_RECORDS_MAX = 100_000
+"""The most sent records that one call remembers, to detect duplicate letters."""
 PROBLEMS_MAX = 100
 _DEFAULT_OFFSETS_RETENTION_MINUTES = 7 * 24 * 60
 _TOO_MANY_GAPS_MESSAGE = (
@@ -178,6 +179,9 @@ class Report:
 
     sent: Counter[TopicPartition] = field(default_factory=Counter)
     without_headers: int = 0
+    """The number of records that were sent without their headers, because only the letter's copy
+    was left.
+    """
     duplicates: int = 0
     unsendable: int = 0
     problems: list[Problem] = field(default_factory=list)
@@ -200,7 +204,7 @@ def retry(
     """Retry the waiting letters. `report` is valid after an exception too."""
     with ExitStack() as stack:
         reader = stack.enter_context(Reader(bootstrap, options))
-        lookup = stack.enter_context(Reader(bootstrap, options))
+        originals_reader = stack.enter_context(Reader(bootstrap, options))
         ranges = reader.ranges(selection.topic, selection.partition)
         if (chosen := selection.offsets) is not None:
             ranges = {
@@ -218,9 +222,11 @@ def retry(
             stack.enter_context(producer).init_transactions()
         retried = reader.progress(selection.topic, require_stable=execute)
         if not selection.include_old:
-            firsts = (next(reader.read(k, v), None) for k, v in ranges.items() if k not in retried)
-            _check_offsets_retention(bootstrap, options, filter(None, firsts))
-        originals = Originals(lookup, selection.allowed_topics)
+            first_letters = (
+                next(reader.read(k, v), None) for k, v in ranges.items() if k not in retried
+            )
+            _check_offsets_retention(bootstrap, options, filter(None, first_letters))
+        originals = Originals(originals_reader, selection.allowed_topics)
         for steps in _group_into_transactions(
             _plan_steps(reader, originals, ranges, retried, selection)
         ):
@@ -272,17 +278,17 @@ def _plan_steps(
         progress = retried.get(key, Progress())
         # All letters from this offset up to the current one are done. It stays 0 until an
         # unselected letter is passed.
-        clear_from = 0
+        done_from = 0
         for letter in reader.read(key, starting_at(offsets, progress.offset)):
             if progress.is_done(letter.offset):
                 continue
             if not selection.has(letter):
-                clear_from = letter.offset + 1
+                done_from = letter.offset + 1
                 continue
             if count == selection.letters_max:
                 return
-            after = progress.with_done(range(clear_from, letter.offset + 1))
-            if clear_from and len(after.metadata) > METADATA_CHARACTERS_MAX:
+            after = progress.with_done(range(done_from, letter.offset + 1))
+            if done_from and len(after.metadata) > METADATA_CHARACTERS_MAX:
                 yield _Step(
                     key, progress, problem=Problem(key[1], letter.offset, _TOO_MANY_GAPS_MESSAGE)
                 )
@@ -292,7 +298,7 @@ def _plan_steps(
             except UnsendableError as error:
                 problem = Problem(letter.partition, letter.offset, str(error))
                 if not selection.skip_unsendable:
-                    before = progress if clear_from else progress.with_done(range(letter.offset))
+                    before = progress if done_from else progress.with_done(range(letter.offset))
                     yield _Step(key, before, problem=problem)
                     break
                 yield _Step(key, after, problem=problem)
@@ -307,7 +313,7 @@ def _plan_steps(
             # Commit once more at the end of the partition. This moves the offset past a final
             # transaction marker, and renews the committed offset so that it does not expire.
             end = max(offsets.start, offsets.stop)
-            yield _Step(key, progress if clear_from else progress.with_done(range(end)))
+            yield _Step(key, progress if done_from else progress.with_done(range(end)))
 
 
 def _add_if_new(seen: OrderedDict[bytes, None], record: Original) -> bool:

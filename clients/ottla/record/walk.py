@@ -52,7 +52,7 @@ def walk_records(
     """
     if len(data) <= _COPIED_BYTES_MAX:
         data = bytes(data)
-    low, unit = _VARINT_FIRST_BYTE_VALUE, _VARINT_SECOND_BYTE_FACTOR
+    first_value, second_factor = _VARINT_FIRST_BYTE_VALUE, _VARINT_SECOND_BYTE_FACTOR
     cursor = 0
     step_end = _RECORDS_PER_STEP
     without_key = 0
@@ -69,20 +69,20 @@ def walk_records(
             # Almost all of these varints have one or two bytes. Those cases are written out for
             # speed.
             if (byte := data[cursor]) < 0x80:
-                length = low[byte]
+                length = first_value[byte]
                 cursor += 1
             elif (second := data[cursor + 1]) < 0x80:
-                length = low[byte] + second * unit[byte]
+                length = first_value[byte] + second * second_factor[byte]
                 cursor += 2
             else:
                 length, cursor = read_varint(data, cursor)
             record_end = cursor + length
             cursor += 1  # attributes, unused
             if (byte := data[cursor]) < 0x80:
-                delta = low[byte]
+                delta = first_value[byte]
                 cursor += 1
             elif (second := data[cursor + 1]) < 0x80:
-                delta = low[byte] + second * unit[byte]
+                delta = first_value[byte] + second * second_factor[byte]
                 cursor += 2
             else:
                 delta, cursor = read_varint(data, cursor)
@@ -95,20 +95,20 @@ def walk_records(
                 elif delta < lowest:
                     lowest = delta
             if (byte := data[cursor]) < 0x80:
-                offset_delta = low[byte]
+                offset_delta = first_value[byte]
                 cursor += 1
             elif (second := data[cursor + 1]) < 0x80:
-                offset_delta = low[byte] + second * unit[byte]
+                offset_delta = first_value[byte] + second * second_factor[byte]
                 cursor += 2
             else:
                 offset_delta, cursor = read_varint(data, cursor)
             if offset_delta != number:
                 raise DecodeError(f"record {number} has offset delta {offset_delta}")
             if (byte := data[cursor]) < 0x80:
-                length = low[byte]
+                length = first_value[byte]
                 cursor += 1
             elif (second := data[cursor + 1]) < 0x80:
-                length = low[byte] + second * unit[byte]
+                length = first_value[byte] + second * second_factor[byte]
                 cursor += 2
             else:
                 length, cursor = read_varint(data, cursor)
@@ -117,10 +117,10 @@ def walk_records(
             else:
                 without_key += 1
             if (byte := data[cursor]) < 0x80:
-                length = low[byte]
+                length = first_value[byte]
                 cursor += 1
             elif (second := data[cursor + 1]) < 0x80:
-                length = low[byte] + second * unit[byte]
+                length = first_value[byte] + second * second_factor[byte]
                 cursor += 2
             else:
                 length, cursor = read_varint(data, cursor)

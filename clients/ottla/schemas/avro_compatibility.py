@@ -1,6 +1,8 @@
-"""Whether one Avro type can read another, by "Schema Resolution" in the specification. Pure.
+"""Checks whether data written with one Avro type (the *writer*) can be read with another (the
+*reader*). The rules are those of "Schema Resolution" in the specification. Pure.
 
-As in Confluent's registry, logical types do not count, and names match without their namespace.
+As in Confluent's registry, logical types are ignored, and names are compared without their
+namespace.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ from ottla.schemas.avro_types import Field, Type
 from ottla.schemas.formats import INCOMPATIBILITIES_MAX, TOO_COMPLEX, Incompatibility
 
 STEPS_MAX: Final = 500_000
+"""The most work in one comparison. Beyond it, the result is `TOO_COMPLEX`."""
 _PROMOTIONS: Final = {
     "int": ("long", "float", "double"),
     "long": ("float", "double"),
@@ -33,7 +36,8 @@ def incompatibilities(reader: Type, writer: Type) -> list[Incompatibility]:
 class _Comparison:
     """Compares pairs of a reader's and a writer's type.
 
-    The field paths in a result are relative to the pair, so that the result can be reused.
+    The field paths in a result are relative to the pair, so that the result can be cached and
+    reused wherever the same pair occurs.
     """
 
     def __init__(self) -> None:
@@ -44,7 +48,9 @@ class _Comparison:
     def compare(self, reader: Type, writer: Type) -> list[Incompatibility]:
         pair = reader, writer
         if pair not in self._results:
-            self._results[pair] = []  # a recursive type is compatible unless a part of it is not
+            # Assume that the pair is compatible while it is compared, so that a recursive type does
+            # not recurse for ever.
+            self._results[pair] = []
             self._results[pair] = list(
                 islice(self._find_incompatibilities(reader, writer), INCOMPATIBILITIES_MAX)
             )
@@ -145,7 +151,8 @@ class _Comparison:
 def _as_alias(writer: Type, reader: Type) -> str:
     """Return the writer's name as an alias for the reader's type.
 
-    An alias without a dot would be in the reader's namespace.
+    A name without a namespace gets a leading dot. Otherwise Avro would resolve the alias in the
+    reader's namespace.
     """
     needs_dot = "." in reader.full_name and "." not in writer.full_name
     return "." * needs_dot + writer.full_name

@@ -1,14 +1,15 @@
 """Decodes Avro's binary encoding (specification 1.12) into what JSON can express. Pure.
 
-A schema is compiled into nested functions. A search may decode every record of a topic, and
-Apache Avro's library for Python interprets the schema anew for each field.
+A schema is compiled once into nested functions, because a search may decode every record of a
+topic. Apache Avro's library for Python would interpret the schema again for each field.
 
 Any producer chooses both the schema and the value. A few bytes can then claim billions of items, so
-the reader counts the values that it creates. Bytes become hex. Decimals and times become strings,
-and a time outside the years 1 to 9999 or in nanoseconds stays a number.
+the reader limits the number of values that it creates. Bytes become hex. Decimals and times become
+strings, and a time outside the years 1 to 9999 or in nanoseconds stays a number.
 
-The value of a union is shown without its branch, unless the encoder would then choose another
-branch. Such a value is shown as `{"Branch": value}`.
+The value of a union is normally output as plain JSON, without the name of its branch. If
+`avro_encoding` would encode that JSON with a different branch, the value is output as `{"Branch":
+value}` instead, so that it survives a round trip.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ VALUES_MAX: Final = 200_000
 NAMES_CHARACTERS_MAX: Final = 8 * 1024 * 1024
 """The most characters of field names and enum symbols in one value.
 
-These names occupy no bytes of the record.
+These names come from the schema, so the size of the record does not bound them.
 """
 
 _LOCAL_EPOCH: Final = datetime(1970, 1, 1)
@@ -43,10 +44,18 @@ _MICROSECONDS: Final = {"millis": 1_000, "micros": 1}
 
 
 class _Input:
+    """The bytes of one value and the read position, with counters for the limits.
+
+    `values` counts the fields and items read, and `names` the characters of field names and
+    symbols. `has_branch` is set once the result contains a `{"Branch": value}` wrapper.
+    """
+
     __slots__ = ("data", "encoder", "has_branch", "names", "position", "values")
 
     def __init__(self, data: bytes, encoder: Encoder | None = None) -> None:
-        """Prepare to read `data`. Without an encoder, the result names no branch of a union."""
+        """Prepare to read `data`. `encoder` is used to find the union values that need their branch
+        name. Without it, no branch names are output.
+        """
         self.data = data
         self.encoder = encoder
         self.has_branch = False
@@ -126,7 +135,8 @@ def decode(data: bytes, read: Reader) -> str:
 def validate(data: bytes, read: Reader) -> None:
     """Raise InvalidValue if the data does not fit the schema.
 
-    The value is not shown, so the limits grow with the size of the data.
+    No JSON is produced, so the limits are looser than in `decode`. Each byte of data allows four
+    more values, and the length of names is not limited.
     """
     source = _Input(data)
     source.values = -4 * len(data)
@@ -148,6 +158,10 @@ def _read_whole_value(source: _Input, read: Reader) -> Any:
 
 
 def compile_reader(node: Type, records: dict[Type, Reader] | None = None) -> Reader:
+    """Return a function that reads one value of the type `node`.
+
+    `records` caches the readers of record types, which may be recursive.
+    """
     records = {} if records is None else records
     parts = [compile_reader(part, records) for part in node.parts]
     match node.kind:
@@ -203,7 +217,8 @@ def _compile_record(node: Type, records: dict[Type, Reader]) -> Reader:
         source.add_to_counts(len(fields), characters)
         return {name: read(source) for name, read in fields}
 
-    records[node] = read_record  # first, because its fields may refer to it
+    # Register the reader before compiling the fields, which may refer to this record.
+    records[node] = read_record
     fields = [(field.name, compile_reader(field.type, records)) for field in node.fields]
     characters = sum(len(name) for name, _ in fields)
     return read_record

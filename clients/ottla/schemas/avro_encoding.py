@@ -1,12 +1,13 @@
 """Encodes a value from JSON in Avro's binary encoding (specification 1.12). Pure.
 
-It accepts what `avro_decoding` shows: bytes as hex, decimals and times as strings, and the value of
-a union by itself. It also accepts `{"string": "a"}` for a union, as Avro's own tools write it, and
-numbers for decimals and times. A field with a default may be absent. A number or a time that its
-type would round is refused.
+The encoder accepts the JSON that `avro_decoding` outputs: bytes as hex, decimals and times as
+strings, and the value of a union without the name of its branch. It also accepts `{"string": "a"}`
+for a union, as Avro's own tools write it, and numbers for decimals and times. A field with a
+default may be absent. A number or a time that its type would round is refused.
 
-The library `avro` is only in an extra. It takes Python's types instead of these forms of JSON, and
-does not limit the attempts at nested unions.
+The library `avro` is not used, for three reasons. It is an optional dependency. It expects Python's
+types instead of these forms of JSON. And it does not limit how many branches it tries in nested
+unions.
 """
 
 from __future__ import annotations
@@ -40,7 +41,8 @@ _TIME: Final = re.compile(rf"T?{_TIME_OF_DAY}", re.ASCII)
 _TIMESTAMP: Final = re.compile(rf"\d{{4}}-?(\d\d-?\d\d|W\d\d-?\d)([Tt _]{_TIME_OF_DAY})?", re.ASCII)
 """The accepted timestamps.
 
-Python's parser alone accepts any character for the T, and reads half a minute as half a second.
+This pattern is checked first, because `fromisoformat` accepts any character in place of the T, and
+reads a fraction of a minute as a fraction of a second.
 """
 _NUMBER: Final = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d{1,9})?", re.ASCII)
 _UUID: Final = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
@@ -56,6 +58,12 @@ So 1 is a long, 1.0 is a double, and "12" is a string before it is hex.
 
 
 class _Mismatch(Exception):
+    """A value does not fit a type.
+
+    `is_close` means that the value has the right type but would lose digits. If no branch of a
+    union fits, such an error is preferred in the report.
+    """
+
     def __init__(self, reason: str, *, is_close: bool = False) -> None:
         self.reason = reason
         self.is_close = is_close
@@ -89,9 +97,11 @@ class Encoder:
         return bytes(self._out)
 
     def chooses(self, union: Type, index: int, value: Any) -> bool:
-        """Return whether the encoder chooses the branch `index` for this value of that branch.
+        """Return whether encoding `value`, which was decoded from the union's branch `index`, would
+        select that branch again.
 
-        Returns False once the limits are exceeded.
+        The decoder uses this to decide whether it must output the branch name. Returns False once
+        the encoder's limits are exceeded.
         """
         if self._steps > STEPS_MAX:
             return False
@@ -253,7 +263,7 @@ class Encoder:
 
 
 def has_similar_branches(union: Type) -> bool:
-    """Whether two branches may have the same JSON."""
+    """Return whether values of two different branches of the union may look the same in JSON."""
     kinds = [
         branch.kind for branch in union.parts if branch.kind not in ("null", "boolean", "array")
     ]
@@ -279,7 +289,9 @@ def _branch_candidates(union: Type, value: Any, is_default: bool) -> list[tuple[
     named = named or [
         (index, branch, inner) for index, branch, _ in plain if label == branch.name != ""
     ]
-    # Where the decoder may name a branch, no map or record may mistake that name for a key.
+    # The value has the form {"Name": inner}, which may be a named branch, or a map or record with
+    # the key "Name". The decoder outputs named branches only for unions with similar branches. For
+    # those, try the named branch first, so that the decoder's output is encoded correctly.
     return named + plain if named and has_similar_branches(union) else plain + named
 
 

@@ -1,7 +1,8 @@
 """The types of an Avro schema (specification 1.12) with their names resolved, and their text. Pure.
 
-This needs no library, so the package `ottla` decodes Avro without an extra. It accepts whatever can
-be decoded. `AvroSchema.check` applies the other rules of the specification.
+This module uses no Avro library, so `ottla` decodes Avro without optional dependencies. The parser
+accepts every schema with which data can be decoded. `AvroSchema.check` applies the other rules of
+the specification.
 """
 
 from __future__ import annotations
@@ -68,7 +69,9 @@ class Resolved(NamedTuple):
     defined: list[Type]
     """The named types that the text itself defines."""
     misplaced: list[str]
-    """An error for each object in the text whose attributes belong to no type."""
+    """An error message for each attribute that has no effect, because it stands beside a nested
+    type or a reference to a named type.
+    """
 
 
 def resolve(text: str, referenced: Iterable[str] = ()) -> Resolved:
@@ -135,7 +138,8 @@ class _Resolver:
         found.aliases = tuple(
             _qualified_name(alias, namespace) for alias in _string_list(node, "aliases", where)
         )
-        self.named[found.full_name] = found  # first, because its fields may refer to it
+        # Register the type before parsing its fields, which may refer to it.
+        self.named[found.full_name] = found
         self.defined.append(found)
         content = _required_attribute(
             node, _CONTENT_ATTRIBUTE[kind], int if kind == "fixed" else list, where
@@ -186,7 +190,8 @@ def _qualified_name(name: str, namespace: str) -> str:
 def text_of(root: Type, defined: Iterable[Type], *, normalize: bool, resolved: bool = False) -> str:
     """Return compact JSON in the order of Avro's Java library, as Confluent's registry stores it.
 
-    The text defines the types in `defined`, or with `resolved` all types that it uses.
+    The named types in `defined` are written in full, and other named types only by name. With
+    `resolved`, all named types are written in full.
     """
     defined_types = set(defined)
     written: set[Type] = set()

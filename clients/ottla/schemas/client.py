@@ -1,6 +1,7 @@
 """A small blocking client of a schema registry's REST API, for the command line.
 
-It follows no redirect, and sends a login only after the registry has asked for one.
+It follows no redirect, and calls `login` for credentials only after the registry has responded with
+HTTP 401.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from ottla.schemas.state import full_name
 
 RESPONSE_BYTES_MAX: Final = 256 * 1024 * 1024
 PAGE_SCHEMAS: Final = 1_000
+"""The number of schemas requested in one page."""
 PAGES_MAX: Final = 1_000
 SUBJECT_NOT_FOUND: Final = 40401
 _MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
@@ -117,7 +119,9 @@ class RegistryClient:
                 return None
             if error.status != 403:
                 raise
-            name = self.version(subject).subject  # another registry may protect its configs
+            # Another registry may deny access to its configs. Use the subject of the latest version
+            # instead.
+            name = self.version(subject).subject
         target = full_name(str(name or subject), subject)
         return None if target == full_name(subject, "") else target
 
@@ -196,7 +200,8 @@ class RegistryClient:
             return found
         match found:
             case {"error_code": int(code), "message": str(message)}:
-                # The message quotes names that users chose. No name may begin a new line.
+                # The message quotes names that users chose. Escape newlines, so that such a name
+                # cannot forge a line of output.
                 raise RegistryError(message.replace("\n", "\\n"), status, code)
             case {"detail": str(detail)} if status != 404:
                 raise RegistryError(detail, status)

@@ -32,7 +32,9 @@ from ottla.schemas.formats import Codec
 
 _CACHED_SCHEMAS_MAX: Final = 100
 _DECIMAL_KEY: Final = "\0decimal"
-"""The only key of an object that stands for a Decimal, which `json` cannot write as a number."""
+"""A Decimal is sent as an object with only this key, because `json` cannot write a Decimal as a
+number.
+"""
 _ERRORS: Final[Mapping[str, type[ValueError]]] = {
     error.__name__: error
     for error in (  # subclasses first
@@ -102,7 +104,9 @@ class _Child:
                         self._process = ChildProcess(command, stderr=subprocess.DEVNULL)
                     self._process.send(request)
                     response = self._process.stdout.readline()
-            finally:  # after Ctrl-C, the next request must not receive this response
+            # Stop a child whose response was not read completely, as after Ctrl-C. Otherwise the
+            # next request would receive that response.
+            finally:
                 if not response.endswith(b"\n"):
                     self.stop()
         if not response.endswith(b"\n"):

@@ -40,7 +40,8 @@ class Encoder:
         try:
             if not is_stored_as_text:
                 return frame(self.id, self.schema.encode(value))
-            self.schema.validate(text)  # the user's text keeps all digits of its numbers
+            # Send the user's text unchanged, so that its numbers keep all digits.
+            self.schema.validate(text)
             return frame(self.id, text)
         except Undecided as error:
             raise UndecidedValue(

@@ -37,7 +37,10 @@ class InvalidSchema(ValueError):
 
 
 class WithBranches(str):
-    """Decoded JSON that names the branch of a union. `plain` is the JSON without such names."""
+    """Decoded Avro as JSON text in which some union values are wrapped as `{"Branch": value}`.
+
+    `plain` is the same JSON without the wrappers.
+    """
 
     plain: str
 
@@ -77,7 +80,9 @@ class Incompatibility:
     code: str = ""
     """The name of the rule in Confluent's registry, such as `TYPE_MISMATCH`."""
     forward_remedy: str = ""
-    """Replaces `remedy` if the new version is the writer's, and the reader's cannot change."""
+    """The remedy for a forward compatibility check, in which the new version is the writer and the
+    reader's schema cannot change. If it is empty, `remedy` applies.
+    """
 
     def inside(self, step: str) -> Incompatibility:
         """Return a copy with `step` before the path in `field`. A long path loses its start."""
@@ -134,7 +139,8 @@ class Schema(ABC):
         """Apply the stricter rules for a schema that is new to a registry. Raises InvalidSchema.
 
         `parse` accepts what other registries may have stored, such as a default of the wrong type.
-        Without `defaults`, this method also accepts the faults that only some clients reject.
+        With `defaults=False`, this method skips the check of default values, and of other faults
+        that only some clients reject.
         """
 
     def identity(self) -> str:
@@ -161,7 +167,7 @@ class Schema(ABC):
 
     @abstractmethod
     def encode(self, value: Any) -> bytes:
-        """Return the payload for a value from `json.loads`, in the form that `decode` shows.
+        """Return the payload for a value from `json.loads`, in the form that `decode` returns.
 
         Raises InvalidValue.
         """

@@ -53,7 +53,8 @@ def to_binary(number: float | Decimal | str, kind: str) -> float:
     if math.isinf(stored):
         raise LosesDigits(f"{excerpt(number)} is too large for a {kind}")
     if Decimal(repr(stored)) != written:
-        # Half a unit of the last digit, inclusive: languages round a tie differently.
+        # Accept an error of up to half a unit of the last written digit. The bound is inclusive,
+        # because languages round ties differently when they print a number.
         half = Decimal((0, (5,), int(written.as_tuple().exponent) - 1))
         if not stored or _EXACT_CONTEXT.subtract(Decimal(stored), written).copy_abs() > half:
             nearest = shortest_float(stored) if kind == "float" else stored

@@ -1,7 +1,8 @@
-"""JSON Schema, drafts 4 to 2020-12.
+"""Implements `Schema` for JSON Schema, drafts 4 to 2020-12.
 
 A schema that names no draft is of draft 7, unless it uses the keywords of a later draft. Printing a
-schema and decoding a value need no library. The graph for everything else is built at first use.
+schema and decoding a value need no library. Validation and compatibility checks use a *graph*, the
+schema with all references resolved (json_schema_graph.py). It is built at first use.
 """
 
 from __future__ import annotations
@@ -31,7 +32,8 @@ if TYPE_CHECKING:
     from ottla.schemas.json_schema_validation import Validator
 
 _SURROGATE: Final = re.compile(r"(\\\\|\\ud[89ab]\w\w\\ud[c-f]\w\w)|\\ud[89a-f][0-9a-f]{2}", re.I)
-"""Matches half of a surrogate pair, unless group 1 matches.
+"""Matches the escape of a lone surrogate. Group 1 matches what must stay unchanged: an escaped
+backslash, or a complete pair.
 
 JSON allows such a half, but the validator cannot read it.
 """
@@ -66,7 +68,7 @@ class JsonSchema(Schema):
             graphs = self._graph(), writer._graph()
         except (MissingLibrary, Undecided):
             raise
-        except InvalidSchema as error:  # another registry has stored it
+        except InvalidSchema as error:  # Another registry may have stored an invalid schema.
             reason = f"one of the two schemas is not valid: {error}"
             return [Incompatibility("$", reason, "delete that version, or use compatibility NONE")]
         with needing_libraries(self.kind):

@@ -1,8 +1,10 @@
-"""Whether one JSON Schema accepts every value that another one accepts.
+"""Checks whether one JSON Schema (the *reader*) accepts every value that another one (the *writer*)
+accepts. Both are graphs of `Node` from json_schema_graph.py.
 
-A change is accepted only if that can be shown keyword by keyword. As in Confluent's registry, a
-property may become required if it has a default, `oneOf` counts as `anyOf`, and `format` is
-ignored. An object is open by default, so old data may have anything under a new property's name.
+A change is accepted only if that can be proved keyword by keyword. As in Confluent's registry, a
+property may become required if it has a default, `oneOf` is treated as `anyOf`, and `format` is
+ignored. By default, an object allows properties that it does not declare. Adding a property can
+therefore be incompatible, because old data may already have any value under that name.
 
 The writer is a tuple of *parts*: nodes that all apply to one value, with `allOf` flattened.
 
@@ -31,9 +33,11 @@ from ottla.schemas.json_schema_validation import is_multiple
 from ottla.schemas.json_source import excerpt
 
 SECONDS: Final = 5.0
+"""The limit of processor time for one comparison."""
 _DEPTH_MAX: Final = 40
-"""The comparison of a pair below this depth is postponed, since a chain of references can exceed
-Python's stack.
+"""A pair that is nested deeper than this is compared later, from an empty stack.
+
+Otherwise a long chain of references could exceed Python's recursion limit.
 """
 
 _Parts = tuple[Node, ...]
@@ -58,7 +62,7 @@ def incompatibilities(
 ) -> list[Incompatibility]:
     """Return the reasons why the reader's schema rejects values that the writer's schema allows.
 
-    With `lenient`, a property counts only if it is required, or if both sides declare it.
+    With `lenient`, a property is compared only if it is required, or if both sides declare it.
     """
     try:
         found = _Comparison(reader[1] | writer[1], lenient).run(reader[0], writer[0])
@@ -75,7 +79,8 @@ def incompatibilities(
 class _Comparison:
     """Compares pairs of a reader's and a writer's schema.
 
-    The field paths in a result are relative to the pair, so that the result can be reused.
+    The field paths in a result are relative to the pair, so that the result can be cached and
+    reused wherever the same pair occurs.
     """
 
     def __init__(self, patterns: Patterns, lenient: bool) -> None:
@@ -92,8 +97,8 @@ class _Comparison:
     def run(self, reader: Subschema, writer: Subschema) -> list[Incompatibility]:
         """Compare two schemas.
 
-        A postponed pair first counts as compatible. If it turns out to be incompatible, the
-        comparison starts again.
+        A pair that is postponed because of `_DEPTH_MAX` is first assumed to be compatible. If it
+        turns out to be incompatible, the comparison starts again.
         """
         while not (found := self.compare([reader], [writer])) and self._postponed:
             while self._postponed:
@@ -117,12 +122,13 @@ class _Comparison:
                 self._postponed.append(pair)
                 continue
             if pair not in self._results:
-                # A recursive schema is compatible unless a part of it is not.
+                # Assume that the pair is compatible while it is compared, so that a recursive
+                # schema does not recurse for ever.
                 self._results[pair] = []
-                known = len(self._results)
+                result_count = len(self._results)
                 self._depth += 1
                 if result := self._compare_pair(reader, writer):
-                    self._forget_successes_after(known)
+                    self._forget_successes_after(result_count)
                 self._depth -= 1
                 self._results[pair] = result
             found += self._results[pair]
@@ -131,7 +137,8 @@ class _Comparison:
     def _forget_successes_after(self, count: int) -> None:
         """Forget the compatible results after the first `count` results.
 
-        They may depend on an assumption that has just failed.
+        They were computed while another pair was assumed to be compatible, and that pair has turned
+        out not to be.
         """
         later = [self._results.popitem() for _ in range(len(self._results) - count)]
         self._results.update(entry for entry in later if entry[1])
@@ -140,14 +147,15 @@ class _Comparison:
         """Compare a pair. If needed, compare each of the writer's alternatives separately."""
         if not _allowed_types(writer) or any(self._are_equal(reader, part) for part in writer):
             return []
-        choice = next((part for part in writer if _branches(part)), None)
-        # A lenient comparison would skip the properties that only a branch declares.
-        if choice is None or not (self._lenient or _branches(reader)):
+        branching_part = next((part for part in writer if _branches(part)), None)
+        # First try the writer as a whole, without splitting it into its branches. In lenient mode,
+        # that would skip the properties that only a branch declares, so it is always split.
+        if branching_part is None or not (self._lenient or _branches(reader)):
             found = list(islice(self._compare_keywords(reader, writer), INCOMPATIBILITIES_MAX))
-            if choice is None or not found:
+            if branching_part is None or not found:
                 return found
-        rest = [part for part in writer if part is not choice]
-        return self._compare_cases(reader, rest, _branches(choice))
+        rest = [part for part in writer if part is not branching_part]
+        return self._compare_cases(reader, rest, _branches(branching_part))
 
     def _compare_cases(
         self, reader: Node, writer: Sequence[Node], cases: Iterable[Subschema]
@@ -370,9 +378,9 @@ class _Comparison:
         return [*found, node["properties"][name]] if name in node.get("properties", ()) else found
 
     def _compare_undeclared(self, reader: Node, writer: _Parts) -> _Incompatibilities:
-        """Compare the properties that neither side names.
+        """Compare the properties that neither schema declares by name.
 
-        Two different patterns count as disjoint.
+        Two different patterns are assumed to match no common name.
         """
         rest = _additional_properties(reader, is_reader=True)
         patterns = (key for node in (reader, *writer) for key in node.get("patternProperties", ()))

@@ -1,12 +1,15 @@
-"""A JSON Schema of any draft from 4 to 2020-12 as one graph in the keywords of 2020-12.
+"""Converts (*links*) a JSON Schema of any draft from 4 to 2020-12 into a graph of `Node`, which
+uses only the keywords of 2020-12.
 
-Validation and comparison both work on the graph. It has only what constrains a value, and:
+Validation and comparison both work on the graph. It keeps only the keywords that constrain a value,
+with these changes:
 
-- `$ref` is an entry of `allOf` that is the target itself, so the graph may have cycles.
+- A `$ref` is replaced by its target node, as an entry of `allOf`, so the graph may have cycles.
 - `anyOf` and `oneOf` are entries of `allOf` too, each in a node of its own.
 - `enum` includes `const`, and maps the `identity` of each value to the value.
 
-A `$ref` finds only the schema, its references and the drafts' own schemas. Nothing is fetched.
+A `$ref` can point only into the schema, its registered references and the drafts' metaschemas.
+Nothing is fetched.
 """
 
 from __future__ import annotations
@@ -31,6 +34,7 @@ from ottla.schemas.json_schema_patterns import Deadline, Patterns
 from ottla.schemas.json_source import dump, excerpt
 
 LINK_SECONDS: Final = 5.0
+"""The limit of processor time for building one graph."""
 _DEFAULT_DRAFT: Final = 7
 """The draft of a schema that names none, as in Confluent's registry."""
 _DRAFTS: Final = {
@@ -167,9 +171,10 @@ class _Linker:
         by_end = {"/" + name.lstrip("./"): resources[name] for name in self._references}
 
         def retrieve(uri: str) -> Any:
-            """Find a reference by the end of a URI, or else a draft's own schema.
+            """Return the reference whose name is a suffix of `uri`, or else a draft's metaschema.
 
-            A reference's own $id may have turned the name of another reference into an address.
+            A suffix is enough because a `$ref` is resolved against the `$id` of its schema, which
+            turns the plain name of a reference into a full URL.
             """
             ends = [end for end in by_end if f"/{uri}".endswith(end)]
             return by_end[max(ends, key=len)] if ends else jsonschema_specifications.REGISTRY[uri]

@@ -1,8 +1,9 @@
 """The regular expressions of JSON Schema (ECMA-262), with bounds on their time and memory.
 
 Real schemas use lookahead, which engines with linear time lack. The library `regex` has it, ends a
-search at a deadline, and releases the GIL meanwhile. It unrolls counted repeats when it compiles,
-so a pattern is measured first.
+search at a deadline, and releases the GIL meanwhile. When it compiles `x{n}`, it makes n copies of
+x, which can use much memory. This *unrolled size* of a pattern is therefore checked before the
+pattern is compiled.
 """
 
 from __future__ import annotations

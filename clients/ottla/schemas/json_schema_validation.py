@@ -1,11 +1,13 @@
 """Validates a value against the graph of a JSON Schema, with the library `jsonschema-rs`.
 
-The library cannot be interrupted, and a deep recursion in it ends the process. So it receives the
-graph as small trees without any `$ref`, which also leaves it nothing to fetch. Where a tree ends,
-a custom keyword checks the deadline and calls the next tree, within Python's recursion limit.
+The library cannot be interrupted, and a deep recursion in it ends the process. The schema's graph
+(json_schema_graph.py) is therefore cut into *trees*: small schemas of limited depth without any
+`$ref`, so the library also has nothing to fetch. At the edge of a tree, the custom keyword
+`nextTree` calls back into Python. Python checks the deadline and runs the next tree, and its
+recursion limit prevents a crash.
 
-A second custom keyword applies `_PYTHON_KEYWORDS`. `format` is an annotation, as the specification
-says.
+A second custom keyword, `ownKeywords`, checks in Python the keywords that the library cannot handle
+(`_PYTHON_KEYWORDS`). `format` is an annotation, as the specification says.
 """
 
 from __future__ import annotations
@@ -39,7 +41,8 @@ _TREE_SIZE_MAX: Final = 4_000
 _TREE_DEPTH_MAX: Final = 8
 _PYTHON_KEYWORDS: Final = frozenset(
     {
-        # The library rejects patterns that ECMA-262 allows, and a long search fails a value.
+        # The library rejects some patterns that ECMA-262 allows. It also reports a value as invalid
+        # if matching a pattern takes too long.
         *("pattern", "patternProperties", "propertyNames"),
         # These need the results of several trees.
         *("unevaluatedProperties", "unevaluatedItems"),
@@ -80,7 +83,8 @@ class Validator:
         fault = None
         try:
             if not check.fits(self._root, value):
-                fault = _Fault((), "the value breaks the schema")  # if there is no time to explain
+                # This general fault is reported if `explain` runs out of time.
+                fault = _Fault((), "the value breaks the schema")
                 fault = check.explain(self._root, value)
         except TimeoutError:
             if fault is None:
@@ -152,7 +156,8 @@ class _Check:
     interruption: BaseException | None = None
     """The exception that a custom keyword raised.
 
-    The library treats any exception as a mismatch.
+    The library treats any exception as a mismatch, so the exception is stored here and raised again
+    after the library returns.
     """
 
     def fits(self, schema: Subschema, value: Any) -> bool:
@@ -184,7 +189,8 @@ class _Check:
                 return _Fault((*path, *error.instance_path), error.message)
             node, member = error.__cause__.args
             if member is not value:
-                # The library's path drops an empty name, and turns "07" into 7.
+                # Find the member's key by identity. The library's error path is unreliable: it
+                # drops an empty name, and turns "07" into 7.
                 members = value.items() if isinstance(value, dict) else enumerate(value)
                 keys = [key for key, item in members if item is member]
                 reported = "".join(map(str, error.instance_path))
@@ -209,7 +215,9 @@ class _Check:
         return _Fault(path, f"{excerpt(value)} fits none of the {len(branches)} alternatives")
 
     def _matches_discriminators(self, schema: Subschema, value: Any) -> bool:
-        """Whether the value agrees with the schema's constant properties, which name its kind."""
+        """Return whether the value matches the schema's constant properties, such as a fixed
+        "type". They identify the alternative that the value was meant for.
+        """
         self.deadline.check()
         if isinstance(schema, bool) or not isinstance(value, dict):
             return True
@@ -301,7 +309,10 @@ class _Mismatch(Exception):
 
 
 class _NextTree:
-    """A custom keyword, as the library defines them."""
+    """The custom keyword `nextTree`, which validates a value against the next tree.
+
+    The library prescribes the constructor and `validate`.
+    """
 
     def __init__(self, parent_schema: Any, value: Any, schema_path: Any) -> None:
         self._node = _current_check.get().validator.nodes[value]
@@ -327,7 +338,8 @@ class _PythonKeywords(_NextTree):
 def _hashable_form(value: Any) -> Any:
     """Return a hashable form of a value.
 
-    Numbers become bytes, since a producer can choose numbers that all have one hash.
+    Numbers become bytes, because a producer could choose numbers that all have the same hash, which
+    would make the set of items slow.
     """
     if isinstance(value, dict):
         return frozenset((name, _hashable_form(member)) for name, member in value.items())

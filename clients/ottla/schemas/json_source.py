@@ -9,7 +9,8 @@ from typing import Any, Final
 
 from ottla.schemas.formats import NESTING_MAX, InvalidSchema
 
-# A string or comment without an end matches too. Otherwise the search would be quadratic.
+# The pattern also matches an unterminated string or comment. Otherwise the search would take
+# quadratic time on such a text.
 _STRING_OR_COMMENT: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|//[^\n]*|/\*.*?(?:\*/|\Z)', re.S)
 _NOT_LINE_END: Final = re.compile(r"[^\n]")
 

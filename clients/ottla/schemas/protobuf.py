@@ -1,4 +1,8 @@
-"""Implements `Schema` for Protobuf: parsing, canonical text, compatibility and values."""
+"""Implements `Schema` for Protobuf: parsing, canonical text, compatibility and values.
+
+Other registries accept some schemas that protoc rejects. Such a schema is *repaired* before it is
+compiled (protobuf_repair.py), and `_fault` keeps protoc's original error.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +51,8 @@ class ProtobufSchema(Schema):
     def text(self, normalize: bool = False) -> str:
         """Return the canonical text.
 
-        A text that needed a repair is returned unchanged, since its descriptor lacks a part.
+        For a schema that needed a repair, the original source is returned. Text printed from its
+        descriptor would lack what the repair removed.
         """
         if self._fault or not normalize:
             return self._text

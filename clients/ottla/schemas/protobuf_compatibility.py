@@ -1,7 +1,8 @@
-"""Whether one Protobuf schema can read the data of another. Pure.
+"""Checks whether one Protobuf schema (the *reader*) can read data written with another (the
+*writer*). Pure.
 
 The rules are those of "Updating A Message Type" in Protobuf's language guide, with the additions
-and the names of Confluent's registry. Fields are matched by number, and messages by name.
+and the rule names of Confluent's registry. Fields are matched by number, and messages by name.
 Imported messages are compared if a field uses them.
 """
 
@@ -55,7 +56,7 @@ def incompatibilities(reader: FileDescriptor, writer: FileDescriptor) -> Iterato
                 "define the new message in another file, and import it as a reference",
             )
     seen = set()
-    for read, written in pairs:  # The list grows.
+    for read, written in pairs:  # `_compare_fields` appends the message types of fields to `pairs`.
         if (names := (read.full_name, written.full_name)) not in seen:
             seen.add(names)
             yield from _compare_fields(read, written, pairs)
@@ -186,7 +187,8 @@ def _compare_oneofs(reader: Descriptor, writer: Descriptor) -> Iterator[Incompat
                 "declare the field outside the oneof",
             )
     for oneof in reader.oneofs:
-        # The writer may set one field of each of these groups at once.
+        # Group the oneof's fields by their oneof in the writer, where a plain field is its own
+        # group. The writer can set one field of each group at once, but the reader keeps only one.
         groups = {
             writer_oneofs.get(field.number, field.number): field.name
             for field in oneof.fields

@@ -3,8 +3,8 @@
 protoc writes its errors to the process's standard error, cannot be interrupted, and aborts on some
 input. So it runs in a child process, which starts at first use and ends when it is idle.
 
-protoc sees a folder with one file, and gets all imports as descriptors. So no name in a schema
-ever becomes a path.
+protoc sees a folder with one file, and gets all imports as descriptors. An import in a schema
+therefore cannot make protoc read another file.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 A schema is the text of a .proto file, or its FileDescriptorProto in base64. The second form is
 printed and compiled like the first, so both get the same checks and the same canonical text.
+
+Other registries accept some files that protoc rejects. A *repair* (protobuf_repair.py) edits such a
+file, for example by removing an unknown option, and the file is compiled again.
 """
 
 from __future__ import annotations
@@ -41,7 +44,8 @@ _TOKEN: Final = re.compile(
     re.S | re.X,
 )
 # Other registries spell a map as a message with `option map_entry = true`, which protoc refuses.
-# A reserved number marks such a message while it is compiled.
+# `_preprocess` replaces the option with this reserved field number, and `_compile` restores the
+# option afterwards.
 _MAP_ENTRY_MARK: Final = 536_870_001
 
 
@@ -80,7 +84,9 @@ class Files:
                 fault = self.faults.setdefault(path[-1], str(error))
                 repaired = repair(text, str(error)) if self._repairs_left else None
                 if repaired is None:
-                    self._repairs_left = 0  # the importing files cannot repair this file
+                    # Allow no more repairs, because editing a file that imports this one cannot
+                    # help.
+                    self._repairs_left = 0
                     raise InvalidSchema(fault) from None
                 self._repairs_left -= 1
                 text = repaired
@@ -91,23 +97,23 @@ class Files:
             text, names = _preprocess(text, path)
         else:
             names = [*descriptor.dependency, *descriptor.option_dependency]
-        needs = self._load_imports(names, path)
+        imported = self._load_imports(names, path)
         try:
             if descriptor is not None:
                 descriptor.name = FILE_NAME
                 text = to_text(
-                    descriptor, _pool_of(*needs.values(), descriptor.SerializeToString())
+                    descriptor, _pool_of(*imported.values(), descriptor.SerializeToString())
                 )
             compiler = _compile_cached if len(text) <= _CACHED_CHARACTERS_MAX else _compile
-            file = FileDescriptorProto.FromString(compiler(text, tuple(needs.values())))
+            file = FileDescriptorProto.FromString(compiler(text, tuple(imported.values())))
             file.name = path[-1]
-            self._add(file.name, file.SerializeToString(), needs)
+            self._add(file.name, file.SerializeToString(), imported)
         except InvalidSchema as error:
             raise type(error)(f"{_error_prefix(path)}{error}") from None
         return file
 
     def _load_imports(self, names: list[str], path: tuple[str, ...]) -> dict[str, bytes]:
-        needs: dict[str, bytes] = {}
+        imported: dict[str, bytes] = {}
         for name in dict.fromkeys(names):
             if name in path:
                 circle = " -> ".join((*path[path.index(name) :], name))
@@ -116,17 +122,20 @@ class Files:
                 raise InvalidSchema(f"the imports are more than {IMPORT_DEPTH_MAX} files deep")
             if name not in self._descriptors_by_file:
                 self._load_import(name, (*path, name))
-            needs |= self._descriptors_by_file[name]
-        return needs
+            imported |= self._descriptors_by_file[name]
+        return imported
 
     def _load_import(self, name: str, path: tuple[str, ...]) -> None:
         google = GOOGLE.fullmatch(name)
-        # A copy of google/protobuf/… is ignored: the JSON form depends on the real fields.
+        # A user's own copy of a file in google/protobuf/ is ignored, because the JSON mapping of
+        # these types depends on their real fields.
         if google and (google[1] or name not in self._references):
             module = name.removesuffix(".proto").replace("/", ".") + "_pb2"
             file = importlib.import_module(module).DESCRIPTOR
-            needs = self._load_imports([dependency.name for dependency in file.dependencies], path)
-            self._add(name, file.serialized_pb, needs)
+            imported = self._load_imports(
+                [dependency.name for dependency in file.dependencies], path
+            )
+            self._add(name, file.serialized_pb, imported)
         elif name in self._references:
             self._load(self._references[name], path)
         elif name in TEXTS:
@@ -137,9 +146,9 @@ class Files:
                 "register that file, and add a reference with this name"
             )
 
-    def _add(self, name: str, descriptor: bytes, needs: dict[str, bytes]) -> None:
+    def _add(self, name: str, descriptor: bytes, imported: dict[str, bytes]) -> None:
         _add_to_pool(self.pool, descriptor)
-        self._descriptors_by_file[name] = {**needs, name: descriptor}
+        self._descriptors_by_file[name] = {**imported, name: descriptor}
 
 
 def _error_prefix(path: tuple[str, ...]) -> str:

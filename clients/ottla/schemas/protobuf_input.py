@@ -1,7 +1,8 @@
 """Prepares a user's JSON for Protobuf's parser, which would silently change some values. Pure.
 
 That parser rounds numbers and durations, skips what is not base64, reads `true` as an enum, and
-keeps only the last of two spellings of a field or a key. It reports all other faults itself.
+keeps only the last of two spellings of a field or a key. This module rejects such input first, and
+leaves all other faults for the parser to report.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Prints a Protobuf file descriptor as the text of a .proto file. Pure.
 
-The text has no comments, and the names of types are fully qualified. Records name their message by
-its position, so every message keeps its position, also in normalized text. The hidden message of a
-map and the message of a group have positions too: those of their fields.
+The text has no comments, and the names of types are fully qualified. A Kafka record identifies its
+message type by the type's index in the file, so messages are never reordered, even in normalized
+text. A map field and a proto2 group each declare an implicit message, whose index depends on where
+the field is printed.
 """
 
 from __future__ import annotations

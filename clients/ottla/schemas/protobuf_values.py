@@ -1,13 +1,13 @@
-"""The records of a Protobuf schema as JSON, and back.
+"""Converts between Protobuf payloads and JSON.
 
 A payload starts with the position of its message in the schema, in zigzag varints:
 
     count | index of the outermost message | … | index of the innermost message | the message
 
-A count of 0 stands for the first message of the file. The JSON is Protobuf's own mapping, so
-64-bit integers are strings and bytes are base64. Fields have their names from the schema, and a
-field without presence is shown also when it has its default value. "@type" names any message but
-the first.
+A count of 0 stands for the first message of the file. The JSON is Protobuf's own mapping, so 64-bit
+integers are strings and bytes are base64. Fields have their names from the schema, and a field
+without presence is output even when it has its default value. If the message is not the first of
+the file, the JSON has its name in the key "@type".
 """
 
 from __future__ import annotations
@@ -34,7 +34,8 @@ from ottla.schemas.protobuf_input import prepare_message
 DECODED_FIELDS_MAX: Final = 1_000_000
 """The most decoded fields in one record, inclusive.
 
-Two bytes can stand for a message with thousands of defaults.
+The payload's size is no bound: an empty message takes two bytes, but its JSON may have thousands of
+fields with default values.
 """
 _INDEXES_MAX: Final = 32
 _ANY_TYPE: Final = "google.protobuf.Any"
@@ -108,7 +109,8 @@ class ProtobufValues:
         if not message.IsInitialized():
             missing = ", ".join(cast(Any, message).FindInitializationErrors()[:5])
             raise InvalidValue(f"{name} lacks required fields: {missing}")
-        # A field of the wrong type counts as unknown, so without this check most bytes would pass.
+        # The parser treats a field of the wrong type as an unknown field. Reject unknown fields, or
+        # most byte strings would be accepted as valid.
         size = message.ByteSize()
         message.DiscardUnknownFields()
         if message.ByteSize() != size:
@@ -138,7 +140,9 @@ class ProtobufValues:
         choices: Sequence[Descriptor] = self._top_level_messages
         for index in indexes:
             if index < len(choices) and is_map_entry(choices[index]):
-                # This writer counted the messages in the text, where a map has none.
+                # The index points to the implicit message of a map field, which is never a record's
+                # type. The producer must have counted only the messages in the .proto text, so
+                # count likewise.
                 choices = [choice for choice in choices if not is_map_entry(choice)]
             if index >= len(choices):
                 raise InvalidValue(f"the schema has no message with the indexes {indexes}")
@@ -163,7 +167,7 @@ class ProtobufValues:
     @cached_property
     def _all_messages(self) -> list[Descriptor]:
         files = [self._file]
-        for file in files:  # The list grows.
+        for file in files:  # The loop also visits the files that it appends.
             files += [dependency for dependency in file.dependencies if dependency not in files]
         return [
             message for file in files for message in messages(file.message_types_by_name.values())

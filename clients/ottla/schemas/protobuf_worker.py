@@ -22,7 +22,8 @@ def main(libraries: str, seconds_max: float) -> None:
     protoc = importlib.import_module("grpc_tools._protoc_compiler")
     nowhere = os.open(os.devnull, os.O_WRONLY)
     while True:
-        # This watchdog needs neither the GIL nor signals.
+        # This timer ends the process. faulthandler runs it without the GIL or signals, so it also
+        # works while protoc is running.
         faulthandler.dump_traceback_later(_IDLE_SECONDS_MAX, exit=True, file=nowhere)
         if not (line := sys.stdin.buffer.readline()):
             return

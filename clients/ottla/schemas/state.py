@@ -10,8 +10,9 @@ Keys and values are JSON, as Confluent's registry and Karapace write them:
     CLEAR_SUBJECT   subject or null    the soft-deleted versions are removed
     NOOP                               lastId (only Ottla writes a value)
 
-`lastId` outlasts the compaction of a permanently deleted schema, so that its id is not used again.
-This module parses no schema: a stored schema is served even if no parser here accepts it.
+`lastId` is the highest schema id ever used. Compaction removes the records of a permanently deleted
+schema, so without `lastId` its id could be assigned again. This module parses no schema: a stored
+schema is served even if no parser here accepts it.
 """
 
 from __future__ import annotations
@@ -95,10 +96,10 @@ def parse_record(key: bytes | None, value: bytes | None) -> Change:
     """Parse a record of `_schemas`. Raises InvalidRecord."""
     if not key and not value:
         return Change("NOOP", None, None, None)
-    named = _parse_json_object(key or b"", "key")
-    keytype = _typed_field(named, "keytype", str)
-    subject = _typed_field(named, "subject", str | None)
-    version = _number_field(named, "version") if keytype == "SCHEMA" else None
+    key_fields = _parse_json_object(key or b"", "key")
+    keytype = _typed_field(key_fields, "keytype", str)
+    subject = _typed_field(key_fields, "subject", str | None)
+    version = _number_field(key_fields, "version") if keytype == "SCHEMA" else None
     if subject is None and keytype in ("SCHEMA", "DELETE_SUBJECT"):
         raise InvalidRecord("the key lacks 'subject'")
     body = None if value is None or value in _EMPTY_VALUES else _parse_json_object(value, "value")
@@ -178,9 +179,11 @@ class RegistryState:
         self._by_content: dict[Content, _VersionsByKey] = {}
         self._referrers: dict[tuple[str, int], _VersionsByKey] = {}
         self._key_spellings: dict[bytes, list[bytes]] = {}
-        """For each key as Ottla writes it, the other spellings of that key in the log.
+        """For each key as Ottla writes it, the equivalent keys in the log whose JSON has other
+        bytes.
 
-        Compaction compares the bytes of keys.
+        Compaction compares the bytes of keys, so an update or a deletion must use the existing
+        spellings.
         """
 
     # ---- reading
@@ -278,7 +281,8 @@ class RegistryState:
         if same := self.with_content(content):
             return same[0].guid
         guid = _compute_guid(content)
-        # One text can be a schema of two kinds.
+        # The same text can be a schema in two formats. The second one gets a GUID that includes its
+        # format.
         return _compute_guid(content, content.kind) if guid in self._by_guid else guid
 
     # ---- building records
@@ -337,11 +341,13 @@ class RegistryState:
         self, keytype: str, subject: str | None, version: int | None, value: dict[str, Any] | None
     ) -> list[Record]:
         key = _record_key(keytype, subject, version)
-        others = self._key_spellings.get(key, [])
-        if value is None:  # an entry under a key without a tombstone would return after compaction
-            return [Record(spelling, None) for spelling in (*others, key)]
+        other_spellings = self._key_spellings.get(key, [])
+        # Write a tombstone for every spelling of the key. Otherwise an old entry would survive
+        # compaction and reappear.
+        if value is None:
+            return [Record(spelling, None) for spelling in (*other_spellings, key)]
         body = _json_bytes({name: member for name, member in value.items() if member is not None})
-        return [Record(others[-1] if others else key, body)]
+        return [Record(other_spellings[-1] if other_spellings else key, body)]
 
     # ---- the mutator
 
@@ -366,7 +372,8 @@ class RegistryState:
             case Change("SCHEMA", str(subject), int(number), None):
                 self._remove(subject, number)
             case Change("SCHEMA", str(subject), int(number), dict(value)):
-                # Records may carry the id, even if the rest of the value is damaged.
+                # Reserve the id before parsing the rest. Even if the value is damaged, records in
+                # other topics may already use this id.
                 self.last_id = max(self.last_id, _number_field(value, "id"))
                 self._put_version(_parse_version(subject, number, value))
             case Change("CONFIG", subject, _, None):
@@ -447,12 +454,12 @@ def _parse_version(subject: str, number: int, value: dict[str, Any]) -> Version:
         _typed_field(value, "ruleSet", dict | None),
     )
     guid = (_typed_field(value, "guid", str | None) or _compute_guid(content)).lower()
-    named = tuple(
+    qualified = tuple(
         reference._replace(subject=full_name(reference.subject, subject))
         for reference in references
     )
-    if named != references and not _has_full_names(value.get("guid"), content):
-        content = replace(content, references=named)
+    if qualified != references and not _has_full_names(value.get("guid"), content):
+        content = replace(content, references=qualified)
     deleted = bool(_typed_field(value, "deleted", bool | None))
     timestamp_ms = _typed_field(value, "ts", int | None)
     return Version(subject, number, value["id"], guid, content, deleted, timestamp_ms)

@@ -1,10 +1,11 @@
-"""How a record names its schema, as Confluent's serializers write it. Pure.
+"""The prefix that identifies a record's schema, as Confluent's serializers write it. Pure.
 
     0x00  id    4 bytes, big-endian
     0x01  GUID  16 bytes
 
-One of the two starts the key or the value. Or it is the header `__key_schema_id` or
-`__value_schema_id`, which takes precedence. Protobuf's message indexes follow it in both places.
+The prefix is at the start of the record's key or value. Alternatively it is in the record header
+`__key_schema_id` or `__value_schema_id`, which takes precedence. In both places, Protobuf's message
+indexes follow the prefix.
 """
 
 from __future__ import annotations

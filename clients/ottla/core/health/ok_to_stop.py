@@ -81,14 +81,16 @@ def obstacles_to_stop(
     if voters is None:
         start = manual_step(Action.START_NODE, "start the controllers")
         return [_make_obstacle("no controller is active, so no leader can move", start)]
-    names: dict[Obstacle, list[str]] = {}
+    partitions_by_obstacle: dict[Obstacle, list[str]] = {}
     for partition in partitions:
         if (found := _partition_obstacle(node_id, partition, live_brokers, machine)) is not None:
-            names.setdefault(found, []).append(f"{partition.topic}-{partition.index}")
+            partitions_by_obstacle.setdefault(found, []).append(
+                f"{partition.topic}-{partition.index}"
+            )
     obstacles = [*_quorum_obstacles(node_id, voters, controller_count)]
-    for obstacle, listed in names.items():
-        listed.sort(key=lambda name: name.startswith("_"))  # users' topics are named first
-        obstacles.append(replace(obstacle, partitions=tuple(listed)))
+    for obstacle, partition_names in partitions_by_obstacle.items():
+        partition_names.sort(key=lambda name: name.startswith("_"))  # users' topics are named first
+        obstacles.append(replace(obstacle, partitions=tuple(partition_names)))
     return obstacles
 
 

@@ -21,6 +21,7 @@ from typing import Any, Final
 from ottla.core.health.steps import Step, printable, remedy_text, steps_as_json, steps_from_json
 
 NAMES_MAX: Final = 3
+"""The most names that `named` lists before it abbreviates."""
 PROBLEMS_SETTING: Final = "ottla.problems"
 """A broker reports its problems as JSON to a DescribeConfigs that asks for this name."""
 _REPORTED_PROBLEMS_MAX: Final = 50

@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 from ottla.core.errors import DecodeError
 
 PREFIX: Final = "ottla.silence."
+"""The start of the name of each such DescribeConfigs entry."""
 
 
 class ClientPartition(NamedTuple):

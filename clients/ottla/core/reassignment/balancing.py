@@ -109,20 +109,20 @@ def _swap_to_even_bytes(layout: Layout) -> bool:
         """
         if not layout.may_move(partition, source, target):
             return ()
-        has_more = partition.topic.replicas[source] > partition.topic.replicas[target]
-        return (partition.place.topic, None) if has_more else (partition.place.topic,)
+        source_has_more = partition.topic.replicas[source] > partition.topic.replicas[target]
+        return (partition.place.topic, None) if source_has_more else (partition.place.topic,)
 
-    ascending: dict[str | None, list[PlannedPartition]] = {}
+    partners_by_size: dict[str | None, list[PlannedPartition]] = {}
     for partition in reversed(layout.partitions):
         for group in swap_groups(partition, emptiest, fullest):
-            ascending.setdefault(group, []).append(partition)
+            partners_by_size.setdefault(group, []).append(partition)
     best: tuple[int, PlannedPartition, PlannedPartition] | None = None
     for large in layout.partitions:
         size = large.place.size_bytes
         if best is not None and gap - 2 * size >= best[0]:
             break
         for group in swap_groups(large, fullest, emptiest):
-            others = ascending.get(group, [])
+            others = partners_by_size.get(group, [])
             position = bisect_left(
                 others, size - gap // 2, key=lambda partition: partition.place.size_bytes
             )

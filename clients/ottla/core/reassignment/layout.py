@@ -94,23 +94,25 @@ class Layout:
     """
 
     def __init__(self, places: Sequence[PartitionPlace], brokers: Iterable[Broker]) -> None:
-        known = {broker.broker_id: broker for broker in brokers}
+        brokers_by_id = {broker.broker_id: broker for broker in brokers}
         self.brokers = {
-            broker_id: broker for broker_id, broker in known.items() if not broker.is_dead
+            broker_id: broker for broker_id, broker in brokers_by_id.items() if not broker.is_dead
         }
         self.receivers = sorted(
             broker_id for broker_id, broker in self.brokers.items() if not broker.is_drained
         )
-        self.racks = {broker_id: broker.rack for broker_id, broker in known.items()}
+        self.racks = {broker_id: broker.rack for broker_id, broker in brokers_by_id.items()}
         self.total = Load()
         self.partitions: list[PlannedPartition] = []
         self.topics: dict[str, list[PlannedPartition]] = {}
         self._free_bytes = {
-            broker_id: [*broker.disks] for broker_id, broker in known.items() if broker.disks
+            broker_id: [*broker.disks]
+            for broker_id, broker in brokers_by_id.items()
+            if broker.disks
         }
-        for broker, limited in known.items():
-            if limited.free_bytes is not None:
-                self._free_bytes.setdefault(broker, [limited.free_bytes])
+        for broker, description in brokers_by_id.items():
+            if description.free_bytes is not None:
+                self._free_bytes.setdefault(broker, [description.free_bytes])
         loads: defaultdict[str, Load] = defaultdict(Load)
         for place in sorted(places, key=lambda place: -place.size_bytes):
             partition = PlannedPartition(place, loads[place.topic])
@@ -151,6 +153,7 @@ class Layout:
         )
 
     def may_move(self, partition: PlannedPartition, source: int, target: int) -> bool:
+        """Return whether the replica can move to `target`, without a worse spread over racks."""
         return (
             source in partition.replicas
             and target not in partition.replicas

@@ -172,14 +172,18 @@ def _place_replicas(layout: Layout, partition: PlannedPartition, wishes: Wishes)
             for b in layout.receivers
             if b not in partition.replicas
         }
-        least = min(rack_counts.values(), default=0)
+        fewest_in_rack = min(rack_counts.values(), default=0)
         # Only the racks with the fewest replicas are candidates, even if their disks are full. If
         # the replica went to a worse rack, a later plan would have to move it again.
-        best = [broker for broker, count in rack_counts.items() if count == least]
+        candidates = [broker for broker, count in rack_counts.items() if count == fewest_in_rack]
         if wishes.may_keep_racks and leaving and len(partition.replicas) < len(place.replicas):
-            as_before = min(layout.replicas_in_rack(partition, broker) for broker in leaving)
-            best += [broker for broker, count in rack_counts.items() if least < count <= as_before]
-        if fitting := [broker for broker in best if layout.fits(partition, broker)]:
+            previous_in_rack = min(layout.replicas_in_rack(partition, broker) for broker in leaving)
+            candidates += [
+                broker
+                for broker, count in rack_counts.items()
+                if fewest_in_rack < count <= previous_in_rack
+            ]
+        if fitting := [broker for broker in candidates if layout.fits(partition, broker)]:
             layout.add(
                 partition, min(fitting, key=lambda broker: (rack_counts[broker], *load(broker)))
             )
@@ -188,17 +192,19 @@ def _place_replicas(layout: Layout, partition: PlannedPartition, wishes: Wishes)
             layout.add(partition, leaving.pop(0))
         elif wishes.partial:
             return
-        elif best and all(layout.brokers[broker].is_absent for broker in best):
+        elif candidates and all(layout.brokers[broker].is_absent for broker in candidates):
             raise PlacementError(
-                f"the brokers that may receive {place.topic}-{place.index} ({_id_list(best)}) are "
-                "down",
-                manual_step(Action.START_NODE, "start one of them, or add a broker", node_ids=best),
+                f"the brokers that may receive {place.topic}-{place.index} "
+                f"({_id_list(candidates)}) are down",
+                manual_step(
+                    Action.START_NODE, "start one of them, or add a broker", node_ids=candidates
+                ),
             )
-        elif best:
+        elif candidates:
             raise PlacementError(
                 f"{place.topic}-{place.index} needs {bytes_text(place.size_bytes)}, and the "
-                f"brokers that may receive it ({_id_list(best)}) lack the space",
-                manual_step(Action.ENLARGE_DISK, "free some, or add a broker", node_ids=best),
+                f"brokers that may receive it ({_id_list(candidates)}) lack the space",
+                manual_step(Action.ENLARGE_DISK, "free some, or add a broker", node_ids=candidates),
             )
         else:
             raise PlacementError(
@@ -224,13 +230,15 @@ def _replace_leaders(layout: Layout) -> None:
         for partition in layout.partitions
         if partition.replicas != {*partition.place.replicas}
     ]
-    orphans = [partition for partition in moved if partition.leader not in partition.replicas]
-    for partition in orphans:
+    leaderless = [partition for partition in moved if partition.leader not in partition.replicas]
+    for partition in leaderless:
         layout.set_leader(partition, None)
-    for partition in (*orphans, *moved):
-        leads = partition.topic.leaders
-        *_, best = min((b not in layout.brokers, leads[b], total[b], b) for b in partition.replicas)
-        if partition.leader is None or leads[partition.leader] - leads[best] >= 2:
+    for partition in (*leaderless, *moved):
+        topic_leaders = partition.topic.leaders
+        *_, best = min(
+            (b not in layout.brokers, topic_leaders[b], total[b], b) for b in partition.replicas
+        )
+        if partition.leader is None or topic_leaders[partition.leader] - topic_leaders[best] >= 2:
             layout.set_leader(partition, best)
 
 

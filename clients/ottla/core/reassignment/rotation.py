@@ -107,9 +107,9 @@ class SpreadOptimizer:
         self._external_load = {
             b: 0 if totals is None else totals[b] - n for b, n in self.load.items()
         }
-        everything = copies + sum(self._external_load.values())
+        total_copies = copies + sum(self._external_load.values())
         self._total_weight = 2 * sum(item.cost * len(item.allowed) for item in items) + 1
-        self._load_weight = self._total_weight * (2 * (everything + 1) ** 2 + 1)
+        self._load_weight = self._total_weight * (2 * (total_copies + 1) ** 2 + 1)
         self._crowding_weight = self._load_weight * (2 * (copies + 1) ** 2 + 2)
 
     def optimize(self) -> None:

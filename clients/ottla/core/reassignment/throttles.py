@@ -1,4 +1,8 @@
-"""The settings that throttle a reassignment (KIP-73). Pure."""
+"""The settings that throttle a reassignment (KIP-73). Pure.
+
+Each topic has two *lists*: the settings that name its throttled leader and follower replicas. The
+parameter `lists` maps each topic to the values of these settings.
+"""
 
 from __future__ import annotations
 

@@ -109,8 +109,12 @@ class InstalledFiles:
         """
         if not os.path.exists(sys.executable):
             return sys.executable
-        tops = {os.path.join(folder, "__init__.py") for folder in self._index.packages.values()}
-        if not is_thorough and all(map(self._is_stamp_unchanged, tops & self._index.files.keys())):
+        init_files = {
+            os.path.join(folder, "__init__.py") for folder in self._index.packages.values()
+        }
+        if not is_thorough and all(
+            map(self._is_stamp_unchanged, init_files & self._index.files.keys())
+        ):
             return self._replaced_library
         return next(
             (path for path in self.paths() if not self.is_unchanged(path)), self._replaced_library
@@ -176,16 +180,18 @@ class InstalledFiles:
         for folder, entries in self._index.libraries.items():
             if package not in entries and f"{package}.py" not in entries:
                 continue
-            kept = _unchanged_library_paths(folder, tuple(entries), tuple(_file_stamp(folder)))
-            if kept is None:
+            unchanged_paths = _unchanged_library_paths(
+                folder, tuple(entries), tuple(_file_stamp(folder))
+            )
+            if unchanged_paths is None:
                 continue
             spec = PathFinder.find_spec(name, path)
             if spec is None:
-                is_replaced = not any(place.split("/")[0] == package for place in kept)
+                is_replaced = not any(place.split("/")[0] == package for place in unchanged_paths)
             else:
                 origin = spec.origin or ""
                 file = origin.removeprefix(folder + os.sep)
-                is_replaced = file != origin and _library_path(file) not in kept
+                is_replaced = file != origin and _library_path(file) not in unchanged_paths
             if is_replaced:
                 self._replaced_library = f"the library {package}"
                 raise FilesReplaced(name)
@@ -314,11 +320,11 @@ def _unchanged_library_paths(
     `stamp` invalidates the cached result. The name of a `.dist-info` folder includes the version,
     and its RECORD lists the library's files.
     """
-    first, present = _dist_info_names(entries), _dist_info_names(_list_folder(folder))
-    if first <= present:
+    at_start, present = _dist_info_names(entries), _dist_info_names(_list_folder(folder))
+    if at_start <= present:
         return None
     places: set[str] = set()
-    for distribution in first & present:
+    for distribution in at_start & present:
         with suppress(OSError), open(os.path.join(folder, distribution, "RECORD"), "rb") as record:
             places.update(_library_path(os.fsdecode(line.partition(b",")[0])) for line in record)
     return frozenset(places)

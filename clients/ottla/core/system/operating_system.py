@@ -57,6 +57,7 @@ _SO_BUF_LOCK: Final = 72
 _SYNC_FILE_RANGE_WAIT_AFTER: Final = 4
 _SYNC_FILE_RANGE_WRITE: Final = 2
 DIRECT_BYTES: Final = 4_096
+"""The alignment and the unit of size for direct I/O."""
 _DESCRIPTOR_LIMITS: Final = (1 << 20, 245_760, 122_880, 61_440, 49_152, 24_576, 10_240, 4_096)
 """The descriptor limits to try. They include the usual kern.maxfilesperproc values of macOS."""
 

@@ -219,13 +219,13 @@ def _parse_cursor(text: str, partitions: int | None) -> dict[int, int]:
     cursor = dict(pairs)
     if len(cursor) < len(set(pairs)):
         raise ConfigError(f"the cursor '{text[:_TEXT_MAX]}' has two offsets for one partition")
-    is_foreign = partitions is not None and min(cursor) >= partitions
-    is_clock = re.fullmatch(r"([01]?[0-9]|2[0-3]):[0-5][0-9]", text)
-    if is_clock and (is_foreign or text != cursor_text(cursor)):
+    is_of_other_topic = partitions is not None and min(cursor) >= partitions
+    looks_like_time = re.fullmatch(r"([01]?[0-9]|2[0-3]):[0-5][0-9]", text)
+    if looks_like_time and (is_of_other_topic or text != cursor_text(cursor)):
         raise ConfigError(
             f"'{text}' is no cursor of this topic; for a time of day, write 'today {text}' (UTC)"
         )
-    if is_foreign:
+    if is_of_other_topic:
         raise UnknownPartitionError(
             f"the cursor '{text[:_TEXT_MAX]}' belongs to another topic: this one has no partition "
             f"{min(cursor)}"

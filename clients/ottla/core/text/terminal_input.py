@@ -137,15 +137,15 @@ class _Terminal(io.RawIOBase):
             data = os.read(self._descriptor, _READ_BYTES)
             if not data:  # the terminal is closed, and nobody has confirmed the unfinished line
                 break
-            early, self._type_ahead_bytes = self._type_ahead_bytes, 0
-            if max(map(len, data[:early].split(b"\n"))) >= self._line_bytes_max:
+            type_ahead_bytes, self._type_ahead_bytes = self._type_ahead_bytes, 0
+            if max(map(len, data[:type_ahead_bytes].split(b"\n"))) >= self._line_bytes_max:
                 raise TruncatedLineError(
                     "a long line was pasted before the command was ready, and the terminal keeps "
                     f"only {self._line_bytes_max} bytes of such a line; paste it later, or use "
                     "a file"
                 )
-            editor.add_type_ahead(data[:early])
-            self._echo(editor.add_keys(data[early:]))
+            editor.add_type_ahead(data[:type_ahead_bytes])
+            self._echo(editor.add_keys(data[type_ahead_bytes:]))
         count = min(len(buffer), len(editor.finished))
         buffer[:count] = editor.finished[:count]
         del editor.finished[:count]
@@ -154,12 +154,14 @@ class _Terminal(io.RawIOBase):
     @contextlib.contextmanager
     def without_line_mode(self) -> Iterator[None]:
         """Turn the line mode off until the block ends, or a signal ends or stops the process."""
-        numbers = []
+        handled_signals = []
         if threading.current_thread() is threading.main_thread():
-            usual = (_signal.SIGTSTP, signal.SIGTERM, _signal.SIGHUP, _signal.SIGQUIT)
-            numbers = [number for number in usual if signal.getsignal(number) == signal.SIG_DFL]
+            stop_signals = (_signal.SIGTSTP, signal.SIGTERM, _signal.SIGHUP, _signal.SIGQUIT)
+            handled_signals = [
+                number for number in stop_signals if signal.getsignal(number) == signal.SIG_DFL
+            ]
         try:
-            for number in numbers:
+            for number in handled_signals:
                 signal.signal(number, self._on_signal)
             self._leave_line_mode()
             yield
@@ -168,7 +170,7 @@ class _Terminal(io.RawIOBase):
             raise
         finally:
             self._restore_mode()
-            for number in numbers:
+            for number in handled_signals:
                 signal.signal(number, signal.SIG_DFL)
             if self._editor.has_unfinished_line:
                 self._echo(b"\n")

@@ -24,6 +24,7 @@ MARKS: Final = (
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
+"""The byte-order marks, each with its encoding."""
 MARK_BYTES_MAX: Final = 4
 SAMPLE_BYTES: Final = 4096
 

@@ -57,13 +57,8 @@ _EXACT_UNITS: Final = {
 def parse_size(text: str) -> int | None:
     """Parse a size into whole bytes. Returns None for anything else."""
     text = text.strip()
-    if not re.search(
-        "[kmg]i?b?(/s)?$|ti?b?(/s)?$",
-        text,
-        re.IGNORECASE,
-        # Keep the commas if the unit is kB or larger, so that the text is rejected: 1,500 MB may mean
-        # 1.5 MB.
-    ):
+    # With a unit of kB or larger, commas stay and the text is rejected: 1,500 MB may mean 1.5 MB.
+    if not re.search("[kmg]i?b?(/s)?$|ti?b?(/s)?$", text, re.IGNORECASE):
         text = _THOUSANDS_SEPARATED.sub(lambda found: found[0].replace(",", ""), text)
     match = _SIZE.fullmatch(text)
     if match is None or match[2].lower() == "i":
