@@ -31,10 +31,13 @@ _LISTING_OPTIONS: Final = (
     "markers",
     "cacheshow",
 )
-"""With one of these options, pytest runs no test and no fixture."""
+"""With one of these options, pytest runs no test and no fixture. This is called a *listing run*."""
 _LISTING_PLUGIN: Final = "ottla-listing"
 _CLUSTERS_PLUGIN: Final = "ottla-clusters"
-"""The name of the plugin that has the other hooks."""
+"""The name under which `Clusters` is registered.
+
+That plugin implements the hooks around each test.
+"""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -110,6 +113,10 @@ def ottla_topic(request: pytest.FixtureRequest) -> str:
 
 
 def _prepare_run(config: pytest.Config) -> None:
+    """Start the cluster before the project is imported, if pytest's settings publish its address.
+
+    A listing run registers `Listing` instead, and starts no cluster.
+    """
     _check_spelling(config)
     early = ("ottla_env", "ottla_port", "ottla_http_port", "ottla_shared")
     try:

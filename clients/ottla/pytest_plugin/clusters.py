@@ -1,11 +1,14 @@
-"""The clusters of one pytest process, and what happens to them around each test.
+"""Starts the test clusters of one pytest process, and prepares them for each test.
 
-The order for a test is:
+The *main cluster* is the one that the fixture `ottla_cluster` returns. The *clean cluster* is the
+one that `ottla_clean_cluster` resets before each test. The *project* is the code under test. A
+*redirection* makes the project's `ottla.App` objects connect to a test cluster.
 
-1. End the previous test, and apply the marker.
-2. Set up the fixtures that several tests share. Their records are never deleted.
-3. Begin the test: the helpers see the records from here on.
-4. Set up the test's own fixtures, and call it.
+Four things happen for each test. First, the previous test is ended, and the broker settings of the
+`ottla` marker are applied. Second, pytest sets up the fixtures that several tests share. Records
+that these fixtures write are never deleted. Third, the test begins: helpers such as
+`wait_for_record` return only the records written after this point. Fourth, pytest sets up the
+test's own fixtures and calls the test.
 """
 
 from __future__ import annotations
@@ -58,7 +61,9 @@ class Clusters:
         """The text to print about each cluster that keeps running, by the cluster's folder."""
 
     def prepare(self) -> None:
-        """Start the main cluster before the project is imported, if the project looks for it."""
+        """Start the main cluster before the project is imported, if the project finds the cluster
+        through `ottla_env` or a fixed port.
+        """
         if self._main is not None or not self._is_address_published:
             return
         try:
@@ -71,6 +76,7 @@ class Clusters:
             raise pytest.UsageError(str(error)) from None
 
     def main(self) -> Cluster:
+        """Return the main cluster, and start it at the first call."""
         if self._main is None:
             if self._socket_path is None:
                 cluster = settings.new_cluster(self._config, has_fixed_ports=True)
@@ -88,7 +94,7 @@ class Clusters:
     def clean(self) -> Iterator[Cluster]:
         """Yield the cluster that has been reset for the current test."""
         cluster = self._cluster_to_reset()
-        if not self._wants_clean_cluster:  # the test has called getfixturevalue
+        if not self._wants_clean_cluster:  # # the test requested the fixture with getfixturevalue
             self._reset(cluster)
             self._redirect_apps(cluster)
             cluster.begin_test()
@@ -111,7 +117,8 @@ class Clusters:
     def pytest_runtest_setup_begins(self, item: pytest.Item) -> None:
         """End the previous test.
 
-        This hook runs before other plugins forbid sockets, which a node needs for its start.
+        This hook runs before other plugins forbid sockets, because ending a test may start a node,
+        which needs sockets.
         """
         was_skipped = not self._has_test_begun
         self._item, self._has_test_begun, self._may_have_written = item, False, True
@@ -126,7 +133,8 @@ class Clusters:
         self._variables.check()
         try:
             self._prepare_test(item)
-            # For a test without the fixtures, the redirection of `prepare` suffices.
+            # A test that uses none of the fixtures needs only the redirection that `prepare` has
+            # set up for the whole run.
             self._redirect_apps(self._cluster_of_test() if self._wants_cluster else None)
         except OttlaError as error:
             raise pytest.fail.Exception(str(error), pytrace=False) from None
@@ -162,7 +170,8 @@ class Clusters:
             return
         if (cluster := self._cluster_of_test()) is None:
             return
-        # The test's patches are still in force, and may raise anything, even pytest's outcomes.
+        # The test's monkeypatches are still active, so any call here may raise any exception,
+        # including those of `pytest.fail` and `pytest.skip`.
         try:
             if self._config.option.ottla_keep:
                 # pytest-xdist passes the attribute on to the main process.
@@ -211,7 +220,8 @@ class Clusters:
     def _redirect_apps(self, cluster: Cluster | None) -> None:
         """Redirect apps to `cluster`, or end the redirection if `cluster` is None.
 
-        The previous test's redirection ends last, so that no thread sends in between.
+        The new redirection begins before the previous one ends. Otherwise a background thread could
+        send to another cluster in the gap.
         """
         with self._redirection.pop_all():
             if cluster is not None:
@@ -280,7 +290,8 @@ class Clusters:
             self.main().configure(marked)
 
     def _reset(self, cluster: Cluster) -> None:
-        # The serializers that the project has created at import remember their schemas' ids.
+        # Serializers that the project created at import cache the ids of their schemas. The main
+        # cluster therefore keeps the topic that stores the schemas.
         cluster.reset(keep_topics=["_schemas"] if cluster is self._main else [])
         cluster.end_test(clean_up=False)
         self._needs_reset = cluster is self._main

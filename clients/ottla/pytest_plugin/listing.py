@@ -1,7 +1,7 @@
 """Replaces the cluster in a run that only lists tests or fixtures, as an editor does.
 
-Such a run imports the project, which may need the variables of `ottla_env`. The variables name a
-port on which nothing listens, so that an import cannot reach a real cluster.
+Such a run imports the project, which may need the variables of `ottla_env`. These environment
+variables are set to a port on which nothing listens, so that an import cannot reach a real cluster.
 """
 
 from __future__ import annotations

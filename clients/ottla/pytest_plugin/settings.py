@@ -1,4 +1,9 @@
-"""Reads what pytest's settings and the marker `ottla` ask for. Mistakes raise ConfigError."""
+"""Reads the `ottla_*` settings of pytest's configuration file, and the marker `pytest.mark.ottla`.
+An invalid value raises ConfigError.
+
+A *template* is the value of an environment variable in `ottla_env`. It may contain placeholders
+such as `{bootstrap}`, which are replaced by the test cluster's addresses and credentials.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,12 @@
-"""One cluster for all workers of pytest-xdist.
+"""Shares one test cluster among all workers of pytest-xdist.
 
-pytest's main process owns the cluster, so it survives a worker that ends or crashes. The workers
-inherit the path of a Unix socket in a variable. The first connection starts the cluster, and each
-receives one JSON object: {"directory", "control"} or {"error"}.
+pytest's main process owns the cluster, so the cluster survives a worker that exits or crashes. The
+main process listens on a Unix socket, and the workers inherit the socket's path in an environment
+variable. The first worker that connects makes the main process start the cluster.
+
+Each connection receives one JSON object. Its key "directory" is the cluster's folder, and "control"
+is the folder with the sockets on which the nodes accept test commands. If the start failed, the
+object has only the key "error".
 """
 
 from __future__ import annotations
@@ -54,7 +58,11 @@ def serving(started_cluster: Callable[[], Cluster]) -> Iterator[str]:
 
 
 class SharedCluster(Cluster):
-    """A worker's view of the cluster. It refuses what would disturb the tests of other workers."""
+    """A worker's handle on the shared cluster.
+
+    Methods that would disturb the tests of other workers, such as `kill` or `reset`, raise
+    ConfigError.
+    """
 
     def __init__(self, socket_path: str) -> None:
         super().__init__()

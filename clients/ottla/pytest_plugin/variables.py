@@ -1,8 +1,11 @@
-"""Sets the variables of `ottla_env`, and notices if the project overwrites one.
+"""Sets the environment variables of pytest's setting `ottla_env`, and fails a test if the code
+under test overwrites one of them.
 
-An overwritten variable could lead the tests to a real cluster. A fixture that patches the
-environment does that on purpose, so its values stay until it ends. A variable that a test has
-removed names no cluster, and returns for the next test.
+The variables point the code to the test cluster, so an overwritten variable could point it to a
+real cluster. There are two exceptions. A fixture that patches the environment, such as
+`monkeypatch`, changes a variable on purpose, so its values are accepted until the fixture ends. A
+variable that a test has removed points to no cluster at all, so it is simply set again for the next
+test.
 """
 
 from __future__ import annotations
@@ -30,13 +33,14 @@ class Variables:
         """Set the variables, and watch them until `environment` is undone."""
         for name, value in values.items():
             environment.setenv(name, value)
-        # `redirect_apps` sets Ottla's own variables for each test.
+        # Variables that begin with OTTLA_ are not watched, because `redirect_apps` changes them for
+        # each test.
         watched = {name: value for name, value in values.items() if not name.startswith("OTTLA_")}
         environment.setattr(self, "_watched", watched)
 
     @contextlib.contextmanager
     def watching(self, fixture: Any, request: pytest.FixtureRequest) -> Iterator[None]:
-        """Note which variables a fixture changes on purpose. The block must set up that fixture."""
+        """Record which variables a fixture changes on purpose. The block must set it up."""
         before = {name: os.environ.get(name) for name in self._watched}
         yield
         changed = {name for name, value in before.items() if os.environ.get(name) != value}
@@ -77,7 +81,8 @@ class Variables:
 def _patches_environment(fixture: Any, request: pytest.FixtureRequest) -> bool:
     """Return whether the fixture patches the environment.
 
-    This judges by the names in the fixture's code, because a patch leaves no mark on `os.environ`.
+    `os.environ` does not reveal whether a change is a patch or a plain assignment. This function
+    therefore looks for names such as `setenv` in the fixture's code.
     """
     if fixture.argname in _PATCHING_FIXTURES:
         return True

@@ -1,4 +1,4 @@
-"""A real cluster inside a test: brokers as child processes, with faults on command.
+"""A real cluster inside a test: brokers as child processes, into which the test can inject faults.
 
 ::
 

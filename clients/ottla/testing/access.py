@@ -1,4 +1,8 @@
-"""A test's own access to the topics of its cluster, which injected faults do not affect."""
+"""The client with which `ottla.testing.Cluster` reads and writes the topics of its test cluster.
+
+Helpers such as `Cluster.send` and `Cluster.wait_for_record` use this client. The request faults
+that a test injects do not affect it.
+"""
 
 from __future__ import annotations
 
@@ -73,7 +77,13 @@ class HelperClient(Admin):
     def last_stable_offsets(
         self, partitions: Collection[TopicPartition]
     ) -> dict[TopicPartition, int]:
-        """Return the last stable offsets, which cover each transaction whose commit returned."""
+        """Return the last stable offset of each partition, above every transaction whose commit has
+        returned.
+
+        A commit returns before its markers are written. If a last stable offset is below the end of
+        its log, the nodes are therefore told to complete such transactions, and the offsets are
+        read again.
+        """
         wanted = dict.fromkeys(partitions, OffsetSpec.LATEST)
         stable = list_offsets(self.cluster, wanted, IsolationLevel.READ_COMMITTED)
         if stable != self.list_offsets(wanted):

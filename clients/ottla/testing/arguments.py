@@ -96,7 +96,9 @@ def _consecutive_ports(first: object, count: int) -> range:
 def _localhost_responds(port: int) -> bool:
     """Return whether a program accepts connections on this port of localhost.
 
-    A node can bind 127.0.0.1 while another program serves ::1, or on macOS all addresses.
+    A successful bind does not prove that the port is unused. A node can bind 127.0.0.1 while
+    another program listens on ::1, or on macOS on all addresses. A client of "localhost" could then
+    reach that program.
     """
     with contextlib.suppress(OSError), socket.create_connection(("localhost", port), timeout=1):
         return True

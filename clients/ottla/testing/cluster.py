@@ -56,14 +56,14 @@ class Cluster(Faults, Helpers):
     `archive` is a folder or a URL for backups and tiered storage. A missing folder is created, and
     it stays after the block.
 
-    `topics` has names, such as "orders", or "orders:3" for three partitions. `apply` is a file for
-    `ottla apply`. Both take effect at the start, and again with each `reset`.
+    `topics` lists the topics to create, such as "orders", or "orders:3" for three partitions.
+    `apply` is a file for `ottla apply`. Both take effect at the start, and again with each `reset`.
 
     `port` and `http_port` fix the ports of node 1 for clients and for HTTP, which includes the
     schema registry. The other nodes use the next ports.
 
-    Methods block, and raise OttlaError with a sentence. Node ids are 1 to `brokers`. In the text of
-    a setting, `{node.id}` is replaced by the node's id.
+    Methods block, and raise OttlaError if they fail. Node ids are 1 to `brokers`. In the text of a
+    setting, `{node.id}` is replaced by the node's id.
     """
 
     def __init__(
@@ -170,7 +170,7 @@ class Cluster(Faults, Helpers):
     def schema_registry_url(self) -> str:
         """The URL for a client's `schema.registry.url`.
 
-        It names the first node that is running and not paused.
+        It points to the first node that is running and not paused.
         """
         node_id = min(self._control.awake(), default=self.node_ids[0])
         url = self._cluster.plan.schema_registry_url(node_id)
@@ -192,7 +192,7 @@ class Cluster(Faults, Helpers):
 
     @property
     def security(self) -> Security | None:
-        """The identity of the administrator, for `ottla.client`. None if the cluster is open."""
+        """The administrator's identity, for `ottla.client`. None if the cluster is not secure."""
         if self._security is None:
             self._security = self._cluster.security
         return self._security
@@ -396,10 +396,12 @@ class Cluster(Faults, Helpers):
         microseconds: float = 0,
         heartbeats: bool = True,
     ) -> None:
-        """Move the brokers' clocks forward, and return when all that is due has expired.
+        """Move the brokers' clocks forward. Return once the brokers have expired everything that is
+        due by the new time, such as sessions, transactions and records.
 
-        Group members that are connected stay, as if they had sent heartbeats all the time. With
-        `heartbeats=False`, their sessions age too. Leases and replication keep the real time.
+        Connected group members stay in their groups, as if they had sent heartbeats all the time.
+        With `heartbeats=False`, their sessions can expire too. Broker leases and replication keep
+        using the real time.
         """
         if not isinstance(duration, timedelta):
             raise ConfigError(f"name the unit, as in advance(seconds={duration!r})")
@@ -414,8 +416,9 @@ class Cluster(Faults, Helpers):
         """Undo what a test did: the cluster is healthy, empty and on real time when this returns.
 
         It deletes topics, schemas, groups, transactions, run-time settings, quotas, ACLs, users and
-        tokens. Clients that still run see that as one step, and then join their groups or create
-        their topics again. A serializer remembers the ids of deleted schemas.
+        tokens. Clients that still run never observe a partly deleted state. Afterwards they join
+        their groups or create their topics again. A serializer that outlives the reset still caches
+        the ids of the deleted schemas.
         """
         node_ids = self.node_ids
         if self._initial_users is None:
@@ -515,7 +518,8 @@ class Cluster(Faults, Helpers):
             return False
         if node_id not in self._interrupted_nodes:
             return True
-        # The node may have missed its own fencing, so the first node that responds must agree.
+        # A node that was paused or cut off may not have learnt yet that it was fenced. The
+        # responding node with the freshest metadata must therefore list it as a broker too.
         awake = self._control.awake()
         for other_id in self._nodes_by_metadata_freshness():
             if other_id in awake and (brokers := self._brokers_known_to(other_id)):

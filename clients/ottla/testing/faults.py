@@ -1,6 +1,9 @@
 """The methods of `Cluster` that inject faults into its nodes.
 
 docs/develop/test-faults.md describes them.
+
+In this file, a *partition* is a network partition between nodes. A fault *hits* a request when it
+fails or delays that request.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ FAULTS_MAX: Final = 1_000
 T = TypeVar("T")
 
 SECONDS_MAX: Final = 3_600
+"""The longest delay that a fault may add to a response or a disk write, inclusive."""
 
 
 class Fault:
@@ -85,8 +89,9 @@ class _ActiveFault(NamedTuple):
 class Faults:
     """The faults that are in force in a cluster.
 
-    This process owns the list of faults. After each change it sends the whole list of that kind as
-    a stored command, so a node that starts or resumes later receives the same faults.
+    This process owns the list of faults. When a fault is added or ended, it sends all faults of the
+    same kind to the nodes as one command. `Control.keep` stores that command and repeats it, so a
+    node that starts or resumes later receives the same faults.
 
     Wrong arguments raise ConfigError.
     """
@@ -112,8 +117,9 @@ class Faults:
     ) -> RequestFault:
         """Respond to requests of `api`, such as "Produce", with `error` instead of serving them.
 
-        `times` counts requests in the whole cluster. Without it, the fault lasts until it is
-        undone. `node` and `topic` limit it to one broker and to one topic.
+        `times` is the number of requests to fail, counted over the whole cluster. Without `times`,
+        the fault lasts until it is undone. `node` and `topic` limit the fault to one broker and to
+        one topic.
         """
         code = error_named(error)
         return self.__add_request_fault(code.name, api, times, node, topic, error=int(code))
@@ -138,9 +144,10 @@ class Faults:
     def partition(
         self, nodes: int | Iterable[int], others: int | Iterable[int] | None = None
     ) -> Fault:
-        """Silence all traffic between `nodes` and `others`, by default all other nodes.
+        """Create a network partition: drop all traffic between `nodes` and `others`, which defaults
+        to all other nodes.
 
-        Clients still reach every node. Several partitions add up.
+        Clients still reach every node. Several network partitions can be active at once.
         """
         ports = {str(node.node_id): node.internal_port for node in self.__plan().nodes}
         side = self.__check_node_ids(nodes)
@@ -159,7 +166,9 @@ class Faults:
         return Fault(f"partition between {sides[0]} and {sides[1]}", undo)
 
     def heal(self) -> None:
-        """End all partitions. This does not wait for replicas to catch up: see `wait_in_sync`."""
+        """End all network partitions. This does not wait for replicas to catch up: see
+        `wait_in_sync`.
+        """
         self.__end_faults([fault["id"] for fault in self.__faults_of_kind("partitions")])
 
     def slow_disk(self, node: int, seconds: float = 0.05) -> Fault:
@@ -290,7 +299,8 @@ def check_topic(api: ApiSpec, topic: object) -> None:
     if not isinstance(topic, str) or not topic:
         raise ConfigError(f"topic must be the name of one topic, not {topic!r}")
     named = {kind for kind, _ in paths(api.request_type, api.max_version)}
-    # A ShareFetch names only the changes of its session.
+    # A ShareFetch request lists only the partitions that were added to or removed from its session,
+    # so most requests do not contain the topic.
     if api.key is ApiKey.SHARE_FETCH or not named & {EntityType.TOPIC_NAME, EntityType.TOPIC_ID}:
         raise ConfigError(f"{api.name} requests cannot be chosen by topic; leave topic out")
 

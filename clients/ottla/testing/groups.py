@@ -1,4 +1,10 @@
-"""Checks whether a consumer group is ready for a test's records, and has processed them."""
+"""Checks whether a consumer group is ready for a test's records, and has processed them.
+
+These checks implement `Cluster.wait_for_assignment`, `wait_for_consumer` and `wait_caught_up`. A
+check raises NotYet while its condition is not met, and the caller retries it. A *reset* is a call
+of `Cluster.reset`, which deletes the topics and groups between two tests. The nodes record each
+consumer's recent fetches, which are identified here by client id and partition.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +26,7 @@ FIRST_FETCH_MS_MAX: Final = 5_000
 A member that has not fetched by then has paused, or is busy.
 """
 RETURN_SECONDS_MAX: Final = 10.0
-"""How long to wait for consumers after a reset.
+"""How long to wait for consumers to fetch again after a reset.
 
 This is twice the longest default heartbeat interval, since a member learns of a reset from a
 heartbeat.
@@ -77,8 +83,9 @@ class AssignmentWatcher:
     def _has_positions(self, access: HelperClient, group: GroupDescription) -> bool:
         if group.type == "share":
             return assigned_partitions(group) <= finished_offsets(access, group).keys()
-        # A fetch does not name its group, and the members of several groups can have one client id.
-        # So each member with that id and partition must have a fetch.
+        # A fetch request contains a client id but no group id, and members of different groups can
+        # share a client id. One fetch could therefore come from another group. So require as many
+        # fetching consumers as there are members, in all groups, with that client id and partition.
         fetches = fetches_since(access, self._stable_since_ms)
         group_fetches = _expected_fetches([group])
         if not group_fetches <= fetches:
@@ -91,7 +98,8 @@ class RunningConsumers:
     """Waits for the consumers that run during a reset.
 
     Such a consumer finds its new position only after an error or a rebalance. With
-    auto.offset.reset=latest, it would miss a record that the next test sends before that.
+    auto.offset.reset=latest, it would miss a record that the next test sends before the consumer
+    has found that position.
     """
 
     def __init__(self, control: Control) -> None:
@@ -99,14 +107,14 @@ class RunningConsumers:
         self._fetches: set[tuple[str, TopicPartition]] = set()
         self._groups: list[GroupDescription] = []
         self._unresumed_fetches: set[tuple[str, TopicPartition]] = set()
-        """The fetches that did not resume after a reset.
+        """The fetches, as client id and partition, that did not resume after an earlier reset.
 
-        Their consumers run only during tests, for example on an event loop, so each consumer delays
-        only one reset.
+        Their consumers run only during tests, for example on the test's event loop. Later resets do
+        not wait for them, so each such consumer delays only one reset.
         """
 
     def note(self, access: HelperClient) -> None:
-        """Note which consumers are fetching. Call this method before the reset."""
+        """Record which consumers are fetching. Call this method before the reset."""
         self._fetches = (
             _read_fetches(self._control, _FETCH_INTERVAL_MS_MAX).keys() - self._unresumed_fetches
         )
@@ -116,7 +124,10 @@ class RunningConsumers:
                 self._groups = active_groups(access)
 
     def wait_until_fetching(self, access: HelperClient) -> None:
-        """Wait, for a limited time, until the noted consumers fetch again if their topics exist."""
+        """Wait, for a limited time, until the consumers that `note` recorded fetch again.
+
+        Consumers whose topics do not exist after the reset are not waited for.
+        """
         if not self._fetches:
             return
         existing = set(access.partitions({topic for _, (topic, _) in self._fetches}))
@@ -183,7 +194,9 @@ def check_caught_up(
     ranges = backlog(access, describe_group(access, group_id), starts)
     if not ranges:
         raise NotYet(f"group {group_id!r} has neither partitions nor committed offsets")
-    # A consumer does not commit past markers and aborted records, so offsets alone prove nothing.
+    # A consumer does not commit past transaction markers and aborted records, so its committed
+    # offset can stay below the end of the log. Read the remaining offsets to find out whether they
+    # contain a real record.
     for record in access.read(ranges):
         place = f"offset {record.offset} of {record.topic}-{record.partition}"
         raise NotYet(f"group {group_id!r} has not committed the record at {place}")
@@ -192,9 +205,9 @@ def check_caught_up(
 def backlog(
     access: HelperClient, group: GroupDescription, starts: Mapping[TopicPartition, int]
 ) -> dict[TopicPartition, range]:
-    """Return the unfinished offsets of each partition.
+    """Return, for each partition, the range of offsets that the group has not finished yet.
 
-    `starts` applies to partitions without a committed offset.
+    If a partition has no committed offset, its range begins at the offset in `starts`.
     """
     finished = finished_offsets(access, group)
     topics = {topic for topic, _ in assigned_partitions(group) or finished}

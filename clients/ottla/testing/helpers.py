@@ -1,4 +1,10 @@
-"""The methods of `Cluster` that send records, and wait for records and groups."""
+"""The methods of `Cluster` that send records, and wait for records and groups.
+
+These methods are called the *helpers*. A *wait* is a call of `wait_for_record` or
+`wait_for_records`. Each record is returned by at most one wait. Many tests can share a cluster:
+`begin_test` stores the end offset of each partition, and the helpers ignore the records below these
+offsets.
+"""
 
 from __future__ import annotations
 
@@ -43,6 +49,7 @@ if TYPE_CHECKING:
     from ottla.schemas.client import RegistryClient
 
 TIMEOUT_SECONDS: Final = 30.0
+"""The default time-out of the helpers."""
 _ATTEMPT_SECONDS: Final = 5.0
 _USE_AIO_ADVICE: Final = (
     "This call has blocked the test's event loop, so no other task could run. "
@@ -56,7 +63,7 @@ __tracebackhide__ = methodcaller("errisinstance", (OttlaError, AssertionError))
 
 
 class Helpers(ABC):
-    """Helpers for tests of any client. They see only committed records of the present test.
+    """Helpers for tests of any client. They return only committed records of the present test.
 
     Several threads may send and wait at once. `timeout` is in seconds, and ends a wait with a
     WaitTimeoutError.
@@ -67,9 +74,10 @@ class Helpers(ABC):
     def __init__(self) -> None:
         self.__previous_test_end = EndOffsetSnapshot()
         self.__test_start = EndOffsetSnapshot()
-        """Where the current test began.
+        """The end offsets at the start of the current test.
 
-        It is later than `__previous_test_end` by the records of fixtures that several tests share.
+        They are above `__previous_test_end` if fixtures that several tests share wrote records
+        between the two tests.
         """
         self.__received: dict[str, ReceivedRecords] = {}
         self.__log_sizes: dict[int, int] = {}
@@ -78,7 +86,11 @@ class Helpers(ABC):
         self.__was_helper_used = False
         self.__cleaner = Cleaner()
         self.__fingerprints: dict[int, object] | None = None
-        """The fingerprints of the nodes, taken before `__test_start` was last read."""
+        """Each node's fingerprint from just before `__test_start` was last updated.
+
+        A fingerprint is a short summary of the node's state. If none has changed, the end offsets
+        need not be read again.
+        """
 
     @property
     def aio(self) -> AsyncHelpers:
@@ -162,7 +174,7 @@ class Helpers(ABC):
     ) -> None:
         """Raise AssertionError if a matching record has arrived, or arrives within `seconds`.
 
-        Records that a wait has returned do not count.
+        Records that a wait has returned are ignored.
         """
         search = RecordSearch(self.__received_records(topic), Expected(where, key, value, headers))
         deadline_ms = deadline_after(seconds)
@@ -251,9 +263,9 @@ class Helpers(ABC):
 
         Records that are sent before the next test are kept.
 
-        With `clean_up`, running groups finish the test's records, and the records are deleted. A
-        topic without a consumer begins at offset 0 again. By default, `clean_up` is on if the test
-        has used a helper.
+        With `clean_up`, this waits until the running consumer groups have processed the test's
+        records, and then deletes the records. A topic without a consumer begins at offset 0 again.
+        By default, `clean_up` is on if the test has used a helper.
         """
         if self.__has_ended:
             return
@@ -272,7 +284,9 @@ class Helpers(ABC):
 
     @property
     def start_offsets(self) -> dict[str, list[int]]:
-        """For each topic with records of earlier tests, where they end in each partition."""
+        """For each topic that has records of earlier tests, the offset after those records, as a
+        list with one entry per partition.
+        """
         offsets: dict[str, list[int]] = {}
         for (topic, index), offset in sorted(
             self.__previous_test_end.offsets(self._control).items()

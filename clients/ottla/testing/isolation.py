@@ -1,4 +1,10 @@
-"""Separates the records of one test from those of earlier tests."""
+"""Separates the records of one test from those of earlier tests.
+
+When tests share a cluster, a consumer that keeps running could process one test's records during
+the next test. `EndOffsetSnapshot` stores the offsets at which a test began. After the test,
+`Cleaner` waits until running consumers have processed the test's records, and then deletes the
+records. A *service* is an application under test that consumes records and may produce new ones.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +30,11 @@ from ottla.tools.local.control import Control
 COMMIT_SECONDS_MAX: Final = 10.0
 """How long to wait for a commit, which is twice the default of auto.commit.interval.ms."""
 _PASSES_MAX: Final = 5
-"""How many times the clean-up follows a record from one running service to the next."""
+"""The most passes of one clean-up.
+
+A service that processes a record may write another record for the next service, so the clean-up
+repeats until no new record appears.
+"""
 
 
 class EndOffsetSnapshot:
@@ -37,9 +47,9 @@ class EndOffsetSnapshot:
         self._ends = ends or {}  # by topic id and index
 
     def at_current_ends(self, control: Control) -> EndOffsetSnapshot:
-        """Return a boundary at the current ends.
+        """Return a new snapshot of the current end offsets.
 
-        Partitions without a running replica keep their end.
+        A partition without a running replica keeps the end offset that it has in this snapshot.
         """
         return EndOffsetSnapshot({**self._ends, **dict(_read_end_offsets(control).values())})
 
@@ -52,7 +62,7 @@ class EndOffsetSnapshot:
         return {partition: offsets.start for partition, offsets in self.since(control).items()}
 
     def since(self, control: Control) -> dict[TopicPartition, range]:
-        """Return the offsets that each partition has received since this boundary."""
+        """Return the offsets that each partition has received since this snapshot."""
         ends = _read_end_offsets(control)
         return {partition: range(self.offset(*key), end) for partition, (key, end) in ends.items()}
 
@@ -70,9 +80,9 @@ class Cleaner:
 
     def __init__(self) -> None:
         self._stuck_group_offsets: dict[str, dict[TopicPartition, int]] = {}
-        """The offsets of the groups that timed out.
+        """For each group that did not catch up in time, its committed offsets at the time-out.
 
-        Such a group delays no further test until its offsets move.
+        Later clean-ups do not wait for such a group until these offsets change.
         """
 
     def clean_up(
@@ -80,10 +90,12 @@ class Cleaner:
     ) -> Iterator[str]:
         """Let running groups finish the test's records, delete the records, and yield warnings.
 
-        With `renews`, topics that no consumer uses begin at offset 0 again.
+        `began` is the snapshot from the start of the test. With `renews`, topics that no consumer
+        uses are recreated, so that they begin at offset 0 again.
         """
         control = access.control
-        # A member that was killed would delay the next rebalance until its session expires.
+        # Expire the sessions of disconnected group members. A member that was killed would
+        # otherwise delay the next rebalance until its session expires.
         control.call_all(
             "expire", node_ids=control.awake(), skipped_ms=FIRST_JUMP_MS_MAX, heartbeats=True
         )
@@ -179,8 +191,8 @@ def _recreate_topics(
     """Recreate the topics that have only the test's records, and return their names.
 
     An empty topic that ends above offset 0 would surprise a service that reads its last record.
-    Topics with a connected consumer are skipped, because it would keep its position and miss
-    records.
+    Topics with a connected consumer are skipped, because that consumer would keep its old position
+    and miss the new records.
     """
     control = access.control
     names = set(topics).difference(*control.call_all("topics_in_use").values())
@@ -200,8 +212,8 @@ def _recreate_topics(
 def _delete_records(access: HelperClient, written: Mapping[TopicPartition, range]) -> None:
     """Delete the test's records.
 
-    A log can lose records only from its start, so a log that has records of a fixture keeps all its
-    records.
+    Records can only be deleted from the start of a log. If a shared fixture's records precede the
+    test's records, the partition therefore keeps all its records.
     """
     starts = access.list_offsets(dict.fromkeys(written, OffsetSpec.EARLIEST))
     for partition, offsets in written.items():

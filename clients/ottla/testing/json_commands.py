@@ -1,4 +1,4 @@
-"""The methods of `Cluster` as lines of JSON, for `ottla test-cluster`.
+"""Lets tests in other languages call the methods of `Cluster` as lines of JSON.
 
     request    {"command": "advance", "days": 8, "id": 1}
     response   {"id": 1, "result": null}   or   {"id": 1, "error": "a sentence"}

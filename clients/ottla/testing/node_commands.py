@@ -1,6 +1,12 @@
-"""Commands to all nodes of a test cluster: move the clocks, and delete all topics and groups.
+"""Implements `Cluster.advance` and `Cluster.reset` by sending commands to all nodes of a test
+cluster.
 
-Each command waits until the coordinators are ready for it. broker/node/testing has the nodes' side.
+`advance` moves the nodes' clocks forward, and one such move is a *jump*. After a jump, the
+coordinators expire sessions, transactions and offsets. The logs are then *aged*: retention and
+compaction run at once with the new time. `reset` deletes all topics and groups.
+
+Each command first waits until the group and transaction coordinators are ready. broker/node/testing
+executes the commands inside a node.
 """
 
 from __future__ import annotations
@@ -18,10 +24,14 @@ from ottla.tools.local.control import Control
 from ottla.tools.local.unpatched import monotonic, sleep
 
 AHEAD_MS_MAX: Final = 100 * 366 * 86_400_000
+"""How far the clocks may be ahead of the real time in total, which is about 100 years."""
 JUMPS_MAX: Final = 10_000
 FIRST_JUMP_MS_MAX: Final = 1_800_000
-"""The longest session that brokers allow by default. A longer advance takes two jumps: sessions and
-transactions end in the first, so that their offsets and records can expire in the second."""
+"""The length of the first jump, which is the longest session timeout that brokers allow by default.
+
+A longer advance is split into two jumps. Sessions and transactions time out in the first jump.
+Their offsets and records can only expire after that, so they expire in the second jump.
+"""
 FAILOVER_SECONDS_MAX: Final = 20.0
 FAILOVERS_MAX: Final = 10
 
@@ -30,12 +40,14 @@ _POLL_SECONDS: Final = 0.01
 
 
 SECONDS_MAX: Final = 60.0
+"""How long `clear` keeps retrying before the reset fails."""
 _RETRY_SECONDS: Final = 0.05
 _AGEING_ROUNDS_MAX = 30
 _IDLE_ROUNDS_MAX = 8
-"""Ageing ends after this many rounds without a compaction.
+"""`age_logs` stops after this many rounds in which no log was compacted.
 
-Replicas need a few messages to agree on removing a tombstone, but an absent replica never agrees.
+Replicas need a few messages to agree that a tombstone may be removed. If a replica is offline, they
+never agree, so the wait must be limited.
 """
 
 
@@ -53,7 +65,7 @@ class ClusterTime:
     def advance(self, duration: timedelta, cut_off: set[int], *, heartbeats: bool) -> None:
         """Move the clocks forward by `duration`.
 
-        `cut_off` has the nodes that cannot reach a quorum, and so can commit nothing.
+        `cut_off` contains the nodes that cannot reach a quorum, and so can commit nothing.
         """
         duration_ms = round(duration / timedelta(milliseconds=1))
         if duration < timedelta(0):
@@ -172,9 +184,10 @@ def ready_brokers(statuses: Mapping[int, Status]) -> list[int]:
 def wait_statuses(
     control: Control, find_fault: Callable[[Mapping[int, Status]], str | None], seconds_max: float
 ) -> dict[int, Status]:
-    """Wait until `find_fault` finds no fault, and return the statuses.
+    """Poll the nodes' statuses until `find_fault` returns None, and return those statuses.
 
-    Raises OttlaError with the fault after `seconds_max`.
+    `find_fault` returns a description of whatever is not ready yet. After `seconds_max`, this
+    function raises OttlaError with that description.
     """
     deadline = monotonic() + seconds_max
     while True:
@@ -219,7 +232,8 @@ def clear(
             before = wait_healthy()
             control.call(node_ids[0], "clear_metadata", keep_topics=keep_topics, users=users)
             control.call_all("clear_coordinators")
-            # A coordinator that moved meanwhile may have been skipped by both of its brokers.
+            # If a coordinator moved during the command, its old broker and its new broker may both
+            # have skipped it. Try again in that case.
             if wait_healthy().election_count != before.election_count:
                 raise OttlaError("its coordinators keep failing over")
             return

@@ -1,4 +1,9 @@
-"""The records that a topic has received during a test, and the search for the expected ones."""
+"""The records that a topic has received during a test, and the search for the expected ones.
+
+`Cluster.wait_for_record` and the related test helpers use this module. A *wait* is one call of such
+a helper. Each record is returned by at most one wait, so two waits in a row return two different
+records.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,9 @@ BYTES_MAX: Final = 256 << 20
 
 
 class ReceivedRecords:
-    """The records that one topic has received after a boundary."""
+    """The records that one topic has received since the offsets in `boundary`, which are those at
+    the start of the test.
+    """
 
     def __init__(self, topic: str, boundary: EndOffsetSnapshot) -> None:
         self.lock = threading.RLock()

@@ -1,4 +1,6 @@
-"""The records that a test sends and receives, and how it describes those that it expects. Pure."""
+"""The `Record` that the test helpers return, and `Expected`, the conditions with which a test
+selects records. This module also encodes and decodes keys, values and headers. It does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -167,7 +169,8 @@ def _matches_condition(
         with contextlib.suppress(Exception):
             return bool(wanted == type(wanted).FromString(raw))
         return False
-    # A key is decoded as text, although it may be JSON.
+    # Keys are always decoded as text. Parse the text as JSON, so that it can match a wanted dict or
+    # number.
     return _contains(decode_json(raw) if isinstance(decoded, str) else decoded, wanted)
 
 

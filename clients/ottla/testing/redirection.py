@@ -1,4 +1,8 @@
-"""Keeps the apps and the child processes of a test away from the developer's own cluster."""
+"""Keeps the apps and the child processes of a test away from the developer's own cluster.
+
+An `ottla.App` without an address in its code normally connects to the cluster that the developer
+has configured. During a test, such apps are *redirected*: they connect to the test cluster instead.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +28,8 @@ def redirect_apps(cluster: Cluster) -> Iterator[Redirect]:
     """Make each `App` without an address in its code use `cluster` during the block, on any thread.
 
     Child processes inherit the cluster through `OTTLA_BOOTSTRAP` and its sibling variables. Blocks
-    can be nested, and the innermost applies. Raises OttlaError if an app runs on another cluster
-    and cannot move.
+    can be nested, and the innermost applies. Raises OttlaError if an app is already connected to
+    another cluster and cannot be moved to this one.
     """
     redirect = Redirect(
         bootstrap=cluster.bootstrap,
@@ -64,7 +68,9 @@ def _environment_variables(cluster: Cluster) -> dict[str, str | None]:
         f"OTTLA_{key.upper()}": str(settings[key]) if key in settings else None for key in KEYS
     }
     variables[_REGISTRY_VARIABLE] = None
-    # A program may require the variable. But an app logs in to the registry only if it is unset.
+    # A program may require the variable, so set it if the developer has set it. Leave it unset for
+    # a secure cluster, because an app sends its login to the registry only if the variable is
+    # unset.
     if _REGISTRY_VARIABLE in os.environ and not login:
         with suppress(OttlaError):
             variables[_REGISTRY_VARIABLE] = cluster.schema_registry_url

@@ -1,4 +1,9 @@
-"""Describes a test's records, groups and node warnings, for time-outs and pytest's report."""
+"""Describes what happened in a test cluster during one test: the last records, the lag of each
+group, and the warnings in the nodes' logs.
+
+The text appears in a WaitTimeoutError, and in pytest's report of a failed test. The parameter
+`began` is always the snapshot of the end offsets at the start of the test.
+"""
 
 from __future__ import annotations
 

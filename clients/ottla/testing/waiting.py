@@ -16,6 +16,7 @@ from ottla.tools.local.unpatched import RealClock as RealClock
 
 POLL_SECONDS: Final = 0.02
 SECONDS_MAX: Final = 3_600
+"""The longest time-out that a test may pass to a helper, inclusive."""
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -42,9 +43,10 @@ def deadline_after(seconds: object) -> int:
 
 
 def wait(attempt: Callable[[], T], seconds: float) -> T:
-    """Repeat `attempt` while it raises NotYet or a failover disturbs it.
+    """Call `attempt` until it succeeds, and return its result.
 
-    Raises NotYet after `seconds`.
+    The call is retried if it raises NotYet, or an error that a failover can cause, such as a lost
+    connection. Raises NotYet after `seconds`.
     """
     deadline_ms = deadline_after(seconds)
     cancelled = _cancelled.get(threading.Event())
@@ -101,6 +103,7 @@ def in_thread(function: Callable[P, T]) -> Callable[P, Coroutine[Any, Any, T]]:
 
 
 def blocks_event_loop() -> bool:
+    """Return whether this thread runs an asyncio event loop, which a blocking wait would stall."""
     try:
         sys.modules["asyncio"].get_running_loop()
     except (KeyError, RuntimeError):

@@ -1,1 +1,4 @@
-"""What the commands, the console and `ottla.testing` do with a cluster. Not a public package."""
+"""Operations on a cluster that the `ottla` commands, the web console and `ottla.testing` share.
+
+This package is not public.
+"""

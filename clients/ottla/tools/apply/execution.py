@@ -1,4 +1,10 @@
-"""Plans the changes that a file declares, lets the cluster validate them, and executes them."""
+"""Plans the changes that a file declares, lets the cluster validate them, and executes them.
+
+This is the top level of `ottla apply`. A *declaration* is the parsed YAML file with the wanted
+topics, settings, users, ACLs, quotas and schemas. A *plan* is the list of *steps* that make the
+cluster match the declaration. A *right* is an ACL entry. A *consent* is an option such as
+`--allow-data-loss`, which permits a risky step.
+"""
 
 from __future__ import annotations
 
@@ -30,13 +36,15 @@ _VALIDATED_STEPS: Final = (
     steps.ChangeQuotas,
 )
 _BATCHED_STEPS: Final = (steps.CreateTopic, steps.DeleteTopic, steps.AddRight, steps.RemoveRight)
-"""The steps that share a request. Settings are excluded: a broker commits them one by one, so a
-request with many could time out.
+"""The kinds of steps of which several are sent in one request. Settings are excluded: a broker
+commits them one by one, so a request with many could time out.
 """
 
 
 class ApplyError(OttlaError):
-    """A plan is not or only partly executed. `__cause__` is the cluster's error, if any."""
+    """A plan was not executed, or was executed only in part. `__cause__` is the cluster's error, if
+    any.
+    """
 
 
 class Applier:
@@ -71,7 +79,9 @@ class Applier:
         return make_plan(wanted, state, options)
 
     def validate(self, plan: Plan) -> None:
-        """Raise the cluster's refusal of a topic, a replication factor, a setting or a quota."""
+        """Let the cluster validate the steps without executing them, and raise its error if it
+        rejects one. Only new topics, replication factors, settings and quotas can be validated.
+        """
         for batch in _split_into_batches(
             [step for step in plan.steps if isinstance(step, _VALIDATED_STEPS)]
         ):
@@ -172,7 +182,8 @@ def _batch_weight(step: Step) -> int:
     if isinstance(step, steps.CreateTopic):
         return step.topic.partitions or 1
     if isinstance(step, steps.ChangeReplicationFactor):
-        # All share one request, so that the cluster checks the disk space for all together.
+        # All changes of replication factors share one request, so that the cluster checks the disk
+        # space for their sum.
         return 0
     return 1 if isinstance(step, _BATCHED_STEPS) else BATCH_MAX
 

@@ -1,7 +1,8 @@
-"""Decides whether a change of settings can lose records. Pure.
+"""Determines whether a change of settings can lose records, such as a shorter retention. `ottla
+apply` requires `--allow-data-loss` for such a change. This module does no I/O.
 
-It compares the values in effect, so it does not matter whether the topic, a broker or the cluster
-sets them.
+It compares a topic's effective settings before and after the change. It therefore does not matter
+whether a value is set on the topic, on a broker or for the whole cluster.
 """
 
 from __future__ import annotations
@@ -31,9 +32,10 @@ class Layers(NamedTuple):
 
 
 def loss(before: Layers, after: Layers, brokers: Iterable[BrokerDefaults]) -> str | None:
-    """Return how the settings `after` can lose records that the settings `before` keep.
+    """Return a description of how the settings `after` can lose records that the settings `before`
+    keep.
 
-    Returns None if no broker can lose any.
+    Returns None if no records can be lost on any broker.
     """
     if before == after:
         return None

@@ -1,6 +1,9 @@
-"""Omits from a declaration what mirror links copy. Pure.
+"""Removes from the declaration of `ottla apply` whatever a mirror link manages. This module does no
+I/O.
 
-One file therefore fits both a source cluster and its copy.
+A *declaration* is the parsed file that describes the wanted state of a cluster. A *mirror link*
+copies topics, their settings, and possibly schemas and ACLs from a source cluster into this
+cluster. `ottla apply` leaves those to the link, so the same file can be applied to both clusters.
 """
 
 from __future__ import annotations
@@ -14,7 +17,10 @@ from ottla.tools.apply.model import Declaration, State, Topic
 
 
 def without_mirrored(wanted: Declaration, state: State, *, prunes: bool) -> Declaration:
-    """Return the part of `wanted` that no link owns. Adds a warning for each difference left."""
+    """Return the part of `wanted` that no mirror link manages.
+
+    The result has a warning for each declared change that was left out.
+    """
     remaining = replace(wanted, topics=dict(wanted.topics), warnings=[*wanted.warnings])
     for status in state.mirrors:
         copies = {topic.name for topic in status.topics if topic.state != PROMOTED}
@@ -56,7 +62,8 @@ def _with_mirrored_values(wanted: Topic, copy: Topic) -> tuple[Topic, str]:
 def _exclude_command(link: Link, name: str) -> str:
     """Return the command that excludes a topic from a link.
 
-    The option replaces the stored patterns, so the command repeats them.
+    `--exclude-topic` replaces the link's existing exclusion patterns, so the command lists those
+    too.
     """
     patterns = ",".join((*link.excluded_topics, name))
     return sentence_command("mirror", "update", link.name, "--exclude-topic", patterns)

@@ -1,4 +1,10 @@
-"""What a file declares, and what a cluster has. Values of settings are in their canonical form."""
+"""The data model of `ottla apply`: a `Declaration` is the content of the YAML file, and a `State`
+is what was read from the cluster.
+
+A *section* is a top-level key of the file. A *right* is an ACL entry. The values of settings are
+stored in one canonical spelling, so that the file's and the cluster's values can be compared as
+text.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +31,11 @@ STATE_SETTINGS: Final = frozenset(
         broker_configs.HEALING_PAUSED.name,
     }
 )
-"""Settings that commands set during an operation. Resetting one could unthrottle a move."""
+"""Settings that Ottla's commands set temporarily, for example during a reassignment.
+
+`ottla apply` leaves them alone, because resetting one could remove the throttle of a running
+reassignment.
+"""
 INTERNAL_TOPICS: Final = frozenset(
     {"__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas"}
 )
@@ -72,7 +82,7 @@ class Subject:
 
 @dataclass(slots=True)
 class Resources:
-    """The part that a file and a cluster have in common."""
+    """The resources that both a file (`Declaration`) and a cluster (`State`) describe."""
 
     cluster_id: str | None = None
     sections: set[str] = field(default_factory=set)
@@ -84,18 +94,26 @@ class Resources:
     rights: set[Acl] = field(default_factory=set)
     quotas: dict[Entity, Mapping[str, float]] = field(default_factory=dict)
     schemas: dict[str, Subject] = field(default_factory=dict)
-    """In a declaration, each subject follows those that it refers to."""
+    """The schemas by subject.
+
+    In a declaration, each subject is listed after the subjects that it references.
+    """
 
 
 @dataclass(slots=True)
 class Declaration(Resources):
     deleted_topics: set[str] = field(default_factory=set)
     has_end_marker: bool = False
+    """Whether the file ends with YAML's `...` line, which proves that it is not truncated."""
     warnings: list[str] = field(default_factory=list)
 
 
 class BrokerDefaults(NamedTuple):
-    """One broker's defaults for topics, above and below the cluster-wide settings in precedence."""
+    """One broker's defaults for topics.
+
+    The values in `run_time` override the cluster-wide settings, and the cluster-wide settings
+    override the values in `file`.
+    """
 
     run_time: Settings
     file: Settings
@@ -103,7 +121,7 @@ class BrokerDefaults(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SubjectState:
-    """What the registry reports about the schema that a file has for a subject."""
+    """What the schema registry reports about the schema that the file declares for one subject."""
 
     version: int | None = None
     """The schema's version, or None if the schema is not registered."""
@@ -114,7 +132,7 @@ class SubjectState:
 
 @dataclass(slots=True)
 class State(Resources):
-    """A cluster as one user sees it."""
+    """The state of a cluster, as far as the connected user is authorized to read it."""
 
     broker_count: int = 1
     defaults: list[BrokerDefaults] = field(default_factory=lambda: [BrokerDefaults({}, {})])
@@ -128,8 +146,9 @@ class State(Resources):
     factors: dict[str, frozenset[int]] = field(default_factory=dict)
     """For each topic, the replication factors of its partitions once their moves have ended."""
     topics_with_goals: set[str] | None = None
-    """The topics whose replication factor is changing. It is None if the cluster does not support
-    goals, or if the user may not list them.
+    """The topics whose replication factor is changing. A *goal* is a request to the controller to
+    reach such a factor. This field is None if the cluster does not support goals, or if the user
+    may not list them.
     """
     sees_all_topics: bool = True
     has_authorizer: bool = True

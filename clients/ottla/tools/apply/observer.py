@@ -1,4 +1,9 @@
-"""Reads the `State` of a cluster. A section that the user may not read is missing from it."""
+"""Reads the current `State` of a cluster, for `ottla apply` and `ottla export`.
+
+A *section* is a kind of resource, named like the top-level key of the YAML file: "topics", "users",
+"rights" (ACL entries) and so on. If the user is not authorized to read a section, that section is
+missing from `State.sections`.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +55,10 @@ _NAMES_PER_REQUEST: Final = 1_000
 
 
 def observe(admin: Admin, sections: Collection[str], wanted: Declaration | None = None) -> State:
-    """Read what a plan for `wanted` needs, or else everything in `sections`. Reads no schemas."""
+    """Read the given sections from the cluster.
+
+    With `wanted`, read only what is needed to plan that declaration. Schemas are not read here.
+    """
     cluster, security = admin.describe_cluster(include_fenced=True), admin.cluster.options.security
     live = [broker.broker_id for broker in cluster.brokers if not broker.fenced]
     if not live:
@@ -118,7 +126,8 @@ def _reading_section(state: State, name: str) -> Iterator[None]:
 def _managed_settings(settings: dict[str, str], known: Collection[str]) -> dict[str, str]:
     """Return the settings that a file can manage.
 
-    A file cannot name the settings of a newer broker, so they must not be reset.
+    A newer broker may have settings that this client does not know. A file cannot declare those, so
+    they are left out here. Otherwise the plan would reset them.
     """
     return {key: settings[key] for key in settings if key in known and key not in STATE_SETTINGS}
 
@@ -139,7 +148,9 @@ def _read_settings(admin: Admin, state: State, live: list[int]) -> None:
 
 
 def _read_topics(admin: Admin, state: State, named: set[str], needs_all: bool) -> None:
-    # A moving partition has its old and its new replicas. A move may begin or end in between.
+    # While a partition is reassigned, it lists both its old and its new replicas, so its
+    # replication factor is taken from the reassignment's target. A reassignment may begin or end
+    # while the topics are listed, so read the targets before and after.
     targets = _move_targets(admin)
     topics = {topic.name: topic for topic in admin.list_topics(internal=True)}
     targets |= _move_targets(admin)
@@ -188,7 +199,8 @@ def _forbidden_topics(admin: Admin, names: list[str]) -> set[str]:
 def _read_defaults(admin: Admin, state: State, live: list[int]) -> None:
     """Read each broker's defaults for topics.
 
-    The synonyms of any topic's settings show them, which needs no right on the cluster.
+    DescribeConfigs for any topic returns these defaults as synonyms of the topic's settings. That
+    request needs no ACL on the cluster resource, so it is preferred if a topic exists.
     """
     topic = next(iter(state.topics), None)
     if topic is None and "settings" not in state.sections:
@@ -231,7 +243,8 @@ def _sees_all_topics(admin: Admin, state: State) -> bool:
         and acl.operation in (Operation.ALL, Operation.DESCRIBE)
         for acl in state.rights
     )
-    # Only a right on all topics covers a random name.
+    # Probe with a random topic name. The user may describe that name only if an ACL covers all
+    # topics.
     return not hides_some and not _forbidden_topics(admin, [f"-{secrets.token_hex(8)}"])
 
 
@@ -274,7 +287,7 @@ def _password_matches(admin: Admin, user: UserDescription, password: str) -> boo
     """Check a password by logging in, because a cluster reveals no hashes.
 
     Returns None if the listener offers no such login. Every mechanism is tried, since an
-    interrupted run may have changed only one.
+    interrupted run may have changed the password for only one mechanism.
     """
     cluster = admin.cluster
 

@@ -1,4 +1,9 @@
-"""A plan and its steps. As text, a step begins with + (add), ~ (change) or - (remove)."""
+"""The plan of `ottla apply`: the steps that make a cluster match a file.
+
+Each step is one change, and a *right* is an ACL entry. When printed, a step begins with + (add), ~
+(change) or - (remove). A plan can also contain *refusals*, which always prevent its execution, and
+*risks*, which prevent it unless the user passes the matching option.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +47,11 @@ class AddPartitions:
 
 @dataclass(frozen=True, slots=True)
 class ChangeReplicationFactor:
-    """Sets a goal for a topic's replication factor. The cluster then moves the replicas."""
+    """Changes a topic's replication factor.
+
+    The step only stores the wanted factor in the cluster, as a `Goal`. The cluster then moves the
+    replicas in the background.
+    """
 
     name: str
     before: frozenset[int]
@@ -178,7 +187,7 @@ Step: TypeAlias = (
 
 
 class Consent(Enum):
-    """The option that accepts a kind of risk."""
+    """The command-line option with which the user accepts a kind of risk."""
 
     DATA_LOSS = "--allow-data-loss"
     REPARTITION = "--allow-repartition"
@@ -199,13 +208,15 @@ class Plan:
     refusals: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     unnamed: dict[str, list[str]] = field(default_factory=dict)
-    """By section, what stays in the cluster although the file does not name it."""
+    """For each section of the file, the resources that the file does not list and that remain in
+    the cluster.
+    """
     versions: dict[str, int | None] = field(default_factory=dict)
     """The version of each schema of the file, or None if a step registers the schema."""
 
     @property
     def goals(self) -> list[Goal]:
-        """The goals that the cluster has yet to reach after the plan is executed."""
+        """The replication factors that the cluster has yet to reach after the plan is executed."""
         return [step.goal for step in self.steps if isinstance(step, ChangeReplicationFactor)]
 
     def obstacles(self, consents: Collection[Consent] = ()) -> list[str]:

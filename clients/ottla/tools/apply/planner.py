@@ -1,9 +1,14 @@
-"""Compares a declaration with the state of a cluster. Pure.
+"""Computes the plan of `ottla apply` by comparing a declaration (the parsed file) with the state of
+a cluster. This module does no I/O. A *right* is an ACL entry. The plan follows three rules.
 
-1. A topic, group, user or quota that the file names gets exactly the file's values.
-2. What the file does not name stays. Pruning removes it, but never a topic or a subject.
-3. A run may end after any step. No state on the way removes records that both the old and the new
-   settings keep, since brokers apply a retention at once.
+First, a topic, group, user or quota that the file lists gets exactly the file's values.
+
+Second, resources that the file does not list are kept. *Pruning* (`--prune`) removes them, but
+never removes a topic or a schema subject.
+
+Third, a run may be interrupted after any step, and brokers apply a new retention at once. The steps
+are therefore ordered so that no intermediate state deletes records that both the old and the new
+settings keep.
 """
 
 from __future__ import annotations
@@ -29,7 +34,11 @@ _WORST_CASE_TOPIC_SETTINGS: Final[tuple[Settings, ...]] = (
     {"cleanup.policy": "compact,delete"},
     {"retention.ms": "86400000"},
 )
-"""If a new default harms any topic, it harms a topic with one of these settings."""
+"""Sample topic settings that stand in for topics whose settings cannot be read.
+
+If a new cluster default can lose records of any topic, it also loses records of a topic with one of
+these settings.
+"""
 _Item = TypeVar("_Item")
 
 
@@ -99,7 +108,8 @@ class _Planner:
         """
         state, wanted = self._state, self._declaration
         old, new = state.settings, state.settings | wanted.settings
-        # A cluster always reports min.insync.replicas (KIP-966).
+        # A cluster always reports min.insync.replicas (KIP-966), so pruning must not try to remove
+        # it.
         for key in self._items_to_prune(
             "settings", old.keys() - {*wanted.settings, "min.insync.replicas"}
         ):
@@ -137,6 +147,9 @@ class _Planner:
         self._add_steps(*later)
 
     def _is_safe(self, between: Layers, *ends: Layers) -> bool:
+        """Return whether the intermediate settings `between` keep all records that at least one of
+        `ends` keeps. `ends` are the settings before and after the run.
+        """
         return any(loss(end, between, self._state.defaults) is None for end in ends)
 
     def plan_topics(self) -> None:
@@ -156,7 +169,8 @@ class _Planner:
                 if self._options.development and (factor := topic.replication_factor):
                     topic = replace(topic, replication_factor=min(factor, state.broker_count))
                 self._add_steps(steps.CreateTopic(name, topic))
-        # These steps are adjacent, since the moves share the disks.
+        # Keep the changes of replication factors next to each other. They are then sent in one
+        # request, and the cluster checks the disk space for all of them together.
         for name, topic in self._declaration.topics.items():
             if name in state.topics:
                 self._plan_replication_factor(name, topic.replication_factor)
@@ -265,7 +279,8 @@ class _Planner:
             texts = self.plan.warnings if self._options.development else self.plan.refusals
             texts.append("the rights have no effect, because the cluster has no authorizer")
             return []
-        # One request must have all entries for the cluster, since the first may exclude the caller.
+        # Sort the entries for the cluster resource first, so that they are sent in one request.
+        # Once the first such entry exists, the caller may lack the permission to add the others.
         return sorted(added, key=lambda acl: (acl.resource != ResourceType.CLUSTER, command(acl)))
 
     def _plan_password(self, name: str, user: User) -> None:
@@ -292,7 +307,9 @@ class _Planner:
     def _items_to_prune(
         self, section: str, unnamed: Iterable[_Item], text: Callable[[_Item], str] = str
     ) -> list[_Item]:
-        """Return the items that pruning removes. Without pruning, record that they stay."""
+        """Return the items that pruning removes. Without pruning, list the items in `Plan.unnamed`
+        and return none.
+        """
         if self._options.prune and section in self._declaration.sections:
             return sorted(unnamed, key=text)
         self._record_undeclared(section, map(text, unnamed))

@@ -1,4 +1,9 @@
-"""Reads a file into a `Declaration`. Each ConfigError names the file and the line."""
+"""Parses the YAML file of `ottla apply` into a `Declaration`, which is the wanted state of a
+cluster.
+
+A *right* is an ACL entry, and a `Node` is a YAML value with its line number. Each ConfigError
+states the file and the line of the mistake.
+"""
 
 from __future__ import annotations
 
@@ -197,7 +202,8 @@ def _read_password(keys: Mapping[str, Node], folder: Path) -> str | None:
     if node := keys.get("password-env"):
         if password := os.environ.get(node.text(), "").rstrip("\r\n"):
             return password
-        # A template may have put the password itself in place of the name.
+        # A templating tool may have substituted the password itself for the variable's name. The
+        # error therefore quotes the text only if it looks like the name of a variable.
         if re.fullmatch("[A-Z]+(_[A-Z0-9]+)*", node.text()):
             raise node.error(f"the variable {node.text()} is empty or not set")
         raise node.error("no variable with this name has a value (write the name without $)")
@@ -288,7 +294,8 @@ def _parse_schemas(nodes: Mapping[str, Node], folder: Path) -> dict[str, Subject
             return {name: subjects[name] for name in order.static_order() if name in subjects}
         except graphlib.CycleError as error:
             cycle = error.args[1]
-        # A reference with a version can lead to an earlier schema, which breaks the cycle.
+        # A reference with an explicit version may point to a schema that is already registered. It
+        # then need not constrain the order, so remove such edges to break the cycle.
         edges = numbered.intersection(itertools.pairwise(cycle))
         if not edges:
             raise nodes[cycle[0]].error(f"the references form a cycle: {', '.join(cycle)}")

@@ -1,4 +1,9 @@
-"""Rights as lines of a file, and whether a change of rights locks its author out. Pure."""
+"""Parses the *rights* (ACL entries) in the file of `ottla apply`, and detects a lockout. This
+module does no I/O.
+
+A *lockout* is a change after which the user who applies the file may not describe or alter ACLs any
+more.
+"""
 
 from __future__ import annotations
 
@@ -58,9 +63,11 @@ def is_super_user(state: State, name: str) -> bool:
 
 
 def locked_out(state: State, rights: Set[Acl], users: Mapping[str, User]) -> str | None:
-    """Return a principal that may be the caller, and that loses the right to manage rights.
+    """Return a principal that could be the caller and that would lose the permission to manage
+    ACLs, or None if there is no such principal.
 
-    A client does not know the address that brokers see, so every address in an entry is tried.
+    `rights` and `users` are the state after the change. A client does not know from which address
+    the brokers see it connect, so every host that occurs in an ACL entry is checked.
     """
     old, new = (
         {acl for acl in entries if acl.resource is ResourceType.CLUSTER}

@@ -1,4 +1,9 @@
-"""Compares, registers and exports schemas. The registry decides whether two schemas are equal."""
+"""Compares, registers and exports the schemas of `ottla apply` and `ottla export`, through the
+schema registry's HTTP API. The registry decides whether two schemas are equal.
+
+The parameter `versions` maps each subject of the file to the registered version of the file's
+schema, or to None if that schema is not registered yet.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +21,8 @@ from ottla.tools.apply.model import Reference, Subject, SubjectState
 def latest_schemas(registry: RegistryClient) -> dict[str, Subject]:
     """Return the latest schema of each subject.
 
-    A reference to a latest version gets no number, because it would differ in another cluster.
+    If a schema references the latest version of another subject, the version number is left out.
+    The same schema would have a different version number in another cluster.
     """
     latest = {
         schema.subject: schema for schema in registry.schemas(latestOnly=True, subjectPrefix=":*:")
@@ -66,7 +72,8 @@ def _compare_subject(
     level = _compatibility_level(registry, name) if subject.compatibility else None
     references = _resolve_references(registry, name, subject, versions)
     latest = _find_version(registry, name)
-    # An exported schema lacks the metadata and the rules, which a look-up would compare.
+    # Compare with the latest version locally first. An exported schema lacks its metadata and
+    # rules, so the registry's look-up would report it as a different schema.
     if latest and (subject.kind, subject.text) == (latest.kind, readable(latest.kind, latest.text)):
         declared = references[: len(subject.references)]
         if set(latest.references) == set(declared):
@@ -92,7 +99,8 @@ def _compare_subject(
 def _resolve_references(
     registry: RegistryClient, name: str, subject: Subject, versions: Mapping[str, int | None]
 ) -> list[Reference]:
-    """Return the declared references, and then the Protobuf imports that name a subject.
+    """Return the declared references, and then the Protobuf imports whose path is the name of a
+    subject.
 
     A reference has no version if its schema is in the file and not yet registered.
     """

@@ -1,4 +1,6 @@
-"""Writes the state of a cluster as a file. Equal states produce equal text. Pure."""
+"""Formats the state of a cluster as the YAML file that `ottla export` writes and `ottla apply`
+reads. The same state always produces the same text. This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -78,7 +80,8 @@ def yaml_text(document: dict[str, object]) -> str:
         explicit_end=True,
         width=2**30,
     )
-    # PyYAML leaves characters such as U+202E raw. `_Dumper` has put them in double quotes.
+    # PyYAML does not escape characters such as U+202E. `_Dumper` has put such values in double
+    # quotes, where an escape sequence is valid, so they can be escaped here.
     return re.sub(r"[^\n -~]", _escape_unprintable, text)
 
 
@@ -103,7 +106,7 @@ def _typed_scalar(text: str) -> object:
 def _export_acl(acl: Acl) -> object:
     """Return an entry as an `ottla acl` line, or as a mapping if no line can express it.
 
-    Other clients can store such entries.
+    Other Kafka clients can create ACL entries that the syntax of `ottla acl` cannot express.
     """
     with contextlib.suppress(ValueError):
         if parse_right(command(acl)) == [acl]:

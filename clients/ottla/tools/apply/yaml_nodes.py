@@ -1,4 +1,5 @@
-"""Parses YAML into nodes that know their line. Pure.
+"""Parses the YAML file of `ottla apply` into nodes that carry their line number, for error
+messages. This module does no I/O.
 
 Scalars stay text, so topics named `no`, `010` or `1.10` keep their names. A repeated key is an
 error. Errors never quote a line, which could contain a password.
@@ -27,19 +28,26 @@ _SPLIT_ADVICE: Final = "split it into several files"
 _LOADER: Final = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
 _NULLS: Final = ("", "~", "null", "Null", "NULL")
 PASTED_CHARACTERS: Final = tuple("\u00a0\u200b\ufeff“”‘’")
-"""Characters that look like indentation or quotes. A key that begins with one needs real quotes."""
+"""Characters that look like indentation or quotes, and often come from pasted text.
+
+A key that begins with one of them is rejected unless it is in plain quotes.
+"""
 _LIKELY_CAUSES: Final = {
     "^ *[\t\u00a0]": "indent with plain spaces, not with tabs or no-break spaces",
     "[:-]\u00a0": "replace the no-break space with a plain space",
     "^ *```": "remove the lines with ```",
     "^ *//": "begin a comment with #, not with //",
 }
-"""The advice for each pattern that is found in or above a line of invalid YAML."""
+"""Maps a regular expression to advice.
+
+The advice is shown if the expression matches the line with a YAML syntax error, or the line above
+it.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A YAML value with its file and line. The value of a key has the line of that key."""
+    """A YAML value with its file and line. A value in a mapping carries the line of its key."""
 
     value: dict[str, Node] | list[Node] | str | None
     file: str

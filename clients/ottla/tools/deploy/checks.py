@@ -1,4 +1,4 @@
-"""The checks of `ottla deploy install` that an administrator can overrule."""
+"""The checks of `ottla deploy install` that an administrator can skip with `--ignore NAME`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The administrator's folder of a cluster. These files cannot be made again:
+"""The folder in which `ottla deploy` keeps a cluster's configuration. It is on the administrator's
+computer, and has a subfolder to copy to each machine. The *plan* lists the machines, and the
+*authority* is the cluster's certificate authority. These files cannot be regenerated:
 
     machines.json            the plan
     history                  a random id for each change, by which a machine detects an old copy
@@ -109,7 +111,8 @@ class ClusterFolder:
                 f"there is no cluster in {self.path}; name the folder of 'ottla deploy init' with "
                 "--out"
             )
-        # A new authority would split the cluster.
+        # Never create a new certificate authority here. Nodes with its certificates and nodes with
+        # the old ones would reject each other.
         if self._authority.authority(NODE_AUTHORITY) is None:
             raise ConfigError(f"{self._authority.path} has no authority; restore it from a copy")
         for folder in (self.path, self._authority.path):
@@ -170,7 +173,10 @@ class ClusterFolder:
         return True
 
     def write(self, plan: Plan, *, revoked: Machine | None = None) -> None:
-        """Store a plan, and write all that follows from it."""
+        """Store a plan, and regenerate the certificates, machine folders and client files from it.
+
+        With `revoked`, also revoke that machine's certificate.
+        """
         # Read the administrator's files first: a mistake in them must not leave half a change.
         settings = self.node_settings(plan)
         targets = _prometheus_targets(settings)
@@ -202,7 +208,7 @@ class ClusterFolder:
         replace_file(self.path / _TARGETS_FILE, targets, 0o644)
 
     def check_retention(self, plan: Plan) -> None:
-        """Raise ConfigError if `write` can lose records that the current settings keep."""
+        """Raise ConfigError if settings.toml would make a node delete records it keeps today."""
         written = {}
         for file in self.path.glob(f"machines/*/{NODE_SETTINGS}"):
             with contextlib.suppress(ConfigError, ValueError):  # `install` refuses such a folder
@@ -214,7 +220,9 @@ class ClusterFolder:
             reasons = [
                 loss_by_defaults(defaults, read_topic_defaults(wanted)) for defaults in earlier
             ]
-            if reasons and all(reasons):  # a new node may keep as little as any other
+            # An existing node is compared with its own earlier settings. A new node is compared
+            # with every other node, and is refused only if it keeps less than all of them.
+            if reasons and all(reasons):
                 raise ConfigError(
                     f"nothing was changed: with {self.path / SETTINGS}, {reasons[0]} on node "
                     f"{machine.node_id}; undo the edit, or run 'ottla deploy update "
@@ -298,8 +306,8 @@ class ClusterFolder:
     def _certify_brokers(self, plan: Plan, machine: Machine) -> None:
         """Add the names of new brokers to a machine's certificate.
 
-        No name is removed, because a broker that the plan omits still runs and reads the
-        certificate until its machine restarts.
+        Names are never removed. A broker that was dropped from the plan keeps running and reloads
+        the certificate until its machine restarts.
         """
         name = identity(machine.node_id)
         certificate = self._authority.certificate(name)
@@ -394,7 +402,7 @@ def _environment_files(file: Path | None) -> dict[str, bytes]:
             name = f"{FILES}/{variable.lower()}"
             try:
                 files[name] = (file.parent / Path(value).expanduser()).read_bytes()
-            except OSError as error:  # the value may be a key in place of a path
+            except OSError as error:  # # quote no value, which may be a secret key
                 raise ConfigError(
                     f"{file}: cannot read the file that {variable} names: {error.strerror}"
                 ) from None

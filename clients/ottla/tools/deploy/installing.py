@@ -1,4 +1,6 @@
-"""Installs the folder of a machine, and starts its node with all its brokers.
+"""Implements `ottla deploy install` and `uninstall` on one machine of a cluster. The input is the
+*machine's folder*, which the administrator has generated and copied here (see machine_folder.py).
+It is installed as a systemd service, which may run several brokers. These files are written:
 
     /etc/ottla/            the folder's files; root writes them, and the service reads them
     /etc/ottla/started     a checksum of all that the node reads only when it starts
@@ -213,7 +215,8 @@ def _edits_fault(new: Manifest, installed: Manifest | None) -> str | None:
 def _start_checksum(folder: MachineFolder, drop_in: str) -> bytes:
     """Return a checksum of all that a node reads only when it starts.
 
-    It omits the certificates, which a node reads again while it runs.
+    If the checksum is unchanged, an installation needs no restart. The checksum omits the
+    certificates, which a node reloads while it runs.
     """
     settings = [item for item in folder.settings.items() if item[0] not in CONTROLLER_ADDRESSES]
     files = [
@@ -253,7 +256,9 @@ def _prepare_archive(archive: Path, user: pwd.struct_passwd, *, is_required: boo
 def _can_write(user: pwd.struct_passwd, folder: Path) -> bool:
     """Return whether the service's user can write to a folder.
 
-    The service reaches a hidden folder without passing through its parents.
+    systemd hides folders such as /home from the service, and bind-mounts only the folders that the
+    unit lists. For such a folder, the permissions of its parents do not matter, so the test starts
+    inside the folder.
     """
     start, path = (folder, ".") if is_hidden(folder) else (Path("/"), f"{folder}/.")
     groups = os.getgrouplist(USER, user.pw_gid)
@@ -285,8 +290,9 @@ def _write_files(
 def _prepare_data(folder: MachineFolder, user: pwd.struct_passwd) -> None:
     """Create the data folders, and format the metadata folder of a new controller.
 
-    Formatting stores only salted keys of the password. It is safe on a replaced disk too: with
-    auto-join, the controllers create a cluster only if all of them are empty.
+    Formatting stores the administrator's password only as salted keys. Formatting a replaced disk
+    cannot create a second cluster: with auto-join, the controllers create a cluster only if all of
+    them are empty.
     """
     data = data_folders(folder.settings, folder.manifest.brokers)
     for directory in data:
@@ -323,7 +329,8 @@ def _wait_until_ok_to_stop(
 ) -> None:
     """Wait until all running brokers of this machine may stop. Raises OttlaError on a time-out.
 
-    After an interrupted run, the installed files can name brokers that have never started.
+    After an interrupted installation, the installed files can list brokers that have never started.
+    Apart from the first broker, only brokers that accept connections are therefore asked.
     """
     running = folder.settings
     with contextlib.suppress(OSError, ValueError):

@@ -1,4 +1,5 @@
-"""The folder that is copied to one machine.
+"""The folder that `ottla deploy` generates for one machine of a cluster. The administrator copies
+it to that machine, and runs `ottla deploy install` there. It contains:
 
     machine.json         whose folder this is, and the SHA-256 of each other file; written last
     node.toml            the settings
@@ -45,10 +46,16 @@ class Manifest:
     node_id: int
     host: str
     history: Sequence[str]
-    """An id for each change of the cluster's folder. The last change wrote this folder."""
+    """A random id for each change of the administrator's cluster folder, oldest first.
+
+    The last change wrote this folder. `ottla deploy install` compares these ids to detect an
+    outdated copy.
+    """
     valid_from_timestamp_ms: int
     valid_until_timestamp_ms: int
-    """When the certificate expires. A machine may lack the library that reads certificates."""
+    """When the certificate expires. The validity is stored here because a machine may lack the
+    library that parses certificates.
+    """
     checksums: Mapping[str, str]
     brokers: int = 1
 
@@ -81,7 +88,7 @@ class MachineFolder:
     def read(cls, folder: Path) -> MachineFolder:
         """Read a machine's folder.
 
-        Raises ConfigError if it is none, or if the copy is incomplete.
+        Raises ConfigError if the folder has no manifest, or if the copy is incomplete.
         """
         if not (folder / MANIFEST).is_file():
             raise ConfigError(

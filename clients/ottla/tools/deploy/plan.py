@@ -1,8 +1,10 @@
-"""The machines of a cluster, and the settings of their nodes. Pure.
+"""The plan of `ottla deploy`: the machines of a cluster, and the settings of the node on each
+machine. This module does no I/O.
 
-A machine has one node.toml, one certificate and one service, however many brokers it runs:
-`ottla-server --brokers` derives the further brokers from the first. Their number is part of the
-plan, and never follows the hardware, so a replacement runs every broker of the dead machine.
+A machine has one node.toml, one certificate and one systemd service, however many brokers it runs.
+`ottla-server --brokers` derives the ids, ports and folders of the further brokers from those of the
+first. The number of brokers is stored in the plan, and is not computed from the hardware at
+installation. A replacement machine therefore runs every broker of the machine that it replaces.
 """
 
 from __future__ import annotations
@@ -34,7 +36,9 @@ HOST_CHARACTERS_MAX: Final = 253
 BROKERS_MAX: Final = 64
 """The most brokers on one machine, inclusive."""
 _RACKS_MIN: Final = 3
-"""The fewest racks, which equals the replication factor of internal topics."""
+"""The fewest racks that a cluster needs if a machine runs several brokers. It equals the
+replication factor of internal topics.
+"""
 
 FIRST_SETTINGS: Final[Settings] = {
     "default.replication.factor": 3,
@@ -82,8 +86,10 @@ class Plan:
     certificate_days: int
     machines: tuple[Machine, ...] = ()
     removed_ids: tuple[int, ...] = ()
-    """The ids of removed machines. No new machine gets one by chance, since the cluster may still
-    know them.
+    """The node ids of removed machines.
+
+    They are never chosen automatically for a new machine, because the cluster may still have them
+    registered.
     """
 
     def __post_init__(self) -> None:
@@ -119,10 +125,11 @@ class Plan:
         controllers: int = 0,
         brokers: Sequence[int] = (),
     ) -> Plan:
-        """Return the plan with further hosts. The first `controllers` of them get both roles.
+        """Return the plan with further hosts. The first `controllers` of them are controllers as
+        well as brokers.
 
-        A known host stays as it is. `brokers` has a number for each host. If it is empty, a new
-        host runs as many brokers as the others.
+        A host that is already in the plan is not changed. `brokers` is the number of brokers for
+        each host. If it is empty, a new host runs as many brokers as the others.
         """
         if duplicate := first_duplicate(hosts):
             raise ConfigError(f"{duplicate} is named twice; --brokers runs several brokers on it")
@@ -247,8 +254,9 @@ def brokers_for_cores(cores: int) -> int:
 def check_racks(settings: Mapping[Machine, Settings]) -> None:
     """Raise ConfigError if a partition could get two replicas on one machine.
 
-    The controller spreads replicas over racks, and knows no machines. All brokers of a machine
-    share a rack, so replicas are on different machines if each has a rack of its own.
+    The controller spreads replicas over racks, and does not know which brokers share a machine. All
+    brokers of a machine share a rack, so replicas are on different machines if there are at least
+    as many racks as replicas.
     """
     if all(machine.brokers == 1 for machine in settings):
         return
@@ -347,7 +355,8 @@ def _node_id_in_host_name(host: str) -> int | None:
 def _check_host_name(host: str, node_id: int) -> None:
     """Raise ConfigError if the host is named node-ID with another node's id.
 
-    That name in a certificate proves which node calls.
+    Nodes identify each other by the name node-ID in a certificate. A certificate also contains the
+    host name, so this host could impersonate the other node.
     """
     if _node_id_in_host_name(host) not in (None, node_id):
         raise ConfigError(

@@ -1,4 +1,9 @@
-"""What `ottla deploy install` checks on a machine. Each `…_fault` returns a sentence, or None."""
+"""The checks that `ottla deploy install` runs on a machine before it changes anything.
+
+The command installs a *machine's folder*: the settings, certificates and systemd unit that the
+administrator has generated for this machine. A `Manifest` describes such a folder. Each function
+`…_fault` returns an error message, or None if the check passes.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,9 @@ from ottla.tools.deploy.plan import Settings, listener_addresses
 from ottla.tools.deploy.unit import MEMORY_PERCENT, USER, is_hidden
 
 _OWNER_FILES: Final = ("meta.properties", "voter.mark")
-"""The files in which a broker and a controller name the owner of a folder."""
+"""The files in which a broker and a controller store the cluster id and the node id of a data
+folder.
+"""
 SERVER_COMMAND = (sys.executable, "-I", "-m", "ottla_server")
 """The command that starts the server. The service runs as another user, so the command ignores this
 user's packages and variables.
@@ -84,7 +91,9 @@ def certificate_fault(manifest: Manifest, timestamp_ms: int) -> str | None:
 def disk_fault(used: Iterable[Path], wanted: Iterable[Path]) -> str | None:
     """Check that the node's data is still in its folders, and that the new settings include them.
 
-    A node that starts without its data takes the place of its real disk in the cluster.
+    `used` are the data folders of the previous installation, and `wanted` those of the new
+    settings. If a node started with an empty folder, for example because its disk is not mounted,
+    the cluster would treat the empty folder as the replacement of the real disk.
     """
     configured = {path.resolve() for path in wanted}
     used = [*used]
@@ -140,7 +149,8 @@ def memory_fault(settings: Settings, brokers: int, machine_bytes: int) -> str | 
 def ports_fault(settings: Settings, running: int, brokers: int) -> str | None:
     """Check that the ports of new brokers are free.
 
-    A new broker that cannot listen would stop the `running` brokers too.
+    `running` is the number of brokers that are already installed. All brokers of a machine are one
+    service, so a new broker that cannot listen would stop the others too.
     """
     for number in range(running, brokers):
         for name in ("listeners", "internal.listener", "http.listener"):
@@ -173,9 +183,11 @@ def data_fault(folders: Sequence[Path], manifest: Manifest) -> str | None:
 
 
 def archive_fault(archive: Path, data: Iterable[Path]) -> str | None:
-    """Check that the archive is a folder on another file system than the node's data and root.
+    """Check that the archive is a folder on another file system than the node's data and `/`.
 
-    An empty mount point looks like an archive, but no other broker would see its files.
+    The archive stores backups, and all machines must share it. If the shared file system is not
+    mounted, the node would write to the local mount point, where no other broker can read the
+    files.
     """
     remedy = "mount the same shared folder there on every machine"
     if not archive.is_dir():

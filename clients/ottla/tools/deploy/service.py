@@ -1,4 +1,9 @@
-"""Controls a node's systemd service, and polls its health routes."""
+"""Controls the systemd service of a node for `ottla deploy install`, and polls the node's HTTP
+routes /health/….
+
+One service may run several brokers. A broker's `number` is its position on the machine, starting at
+0. It is not the broker's id.
+"""
 
 from __future__ import annotations
 
@@ -91,7 +96,8 @@ def wait_for(
     report: Callable[[str], None],
     numbers: Sequence[int] = (0,),
 ) -> str:
-    """Wait until /health/`route` returns 200. Return why it does not, or an empty text.
+    """Wait up to `seconds` until /health/`route` returns 200. Returns an empty text on success, and
+    otherwise the reasons that a broker reports.
 
     All brokers with these `numbers` must return 200 in the same round. The first broker is 0.
     Raises OttlaError if the node ends meanwhile.
@@ -154,14 +160,16 @@ def _journal_tail(lines: int) -> str:
 
 def _service_ended_error() -> OttlaError:
     log = _journal_tail(10)
-    if _BROKER_ENDED.search(log):  # the lines of the other brokers have displaced the cause
+    # With several brokers, the output of the other brokers has pushed the cause out of the last
+    # lines. Search the whole last run for error lines.
+    if _BROKER_ENDED.search(log):
         last_run = "".join(_BROKER_ENDED.split(_journal_tail(_LOG_LINES_MAX))[-2:])
         causes = re.findall(r"^error: .*\n", last_run, re.MULTILINE)
         log = "".join(cause for cause in causes if cause not in log) + log
     state = "has ended"
     if re.search(r"^error: .* has the same node\.id", log, re.MULTILINE):
-        # The node would retry until the other node restarts, and then replace it with an empty
-        # disk.
+        # Disable the service. Otherwise this node would keep retrying until the other node with its
+        # id restarts. It would then register under that id with an empty disk.
         run("systemctl", "disable", "--now", UNIT)
         state = "is disabled, because another machine has its node.id"
     return OttlaError(f"the node {state}; these are the last lines of its log:\n{log.rstrip()}")

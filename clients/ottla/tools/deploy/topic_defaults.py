@@ -1,4 +1,9 @@
-"""Decides whether new settings of nodes can lose records. The Helm chart uses it too. Pure."""
+"""Determines whether a change of a node's settings file can lose records, for example through a
+shorter log.retention.ms.
+
+`ottla deploy` and the Helm chart use this check before they change the settings. This module does
+no I/O.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +32,8 @@ def read_topic_defaults(settings: Mapping[str, object]) -> dict[str, str]:
 def loss_by_defaults(before: Mapping[str, str], after: Mapping[str, str]) -> str | None:
     """Return how a topic can lose records through the new defaults, or None if none can.
 
-    Some defaults affect only topics with settings of their own.
+    Some defaults matter only for topics that override another setting, such as a compacted topic.
+    Several sample topics are therefore checked.
     """
     for overrides in ({}, {"cleanup.policy": "compact,delete"}, {"retention.ms": "86400000"}):
         old, new = Layers({**before, **overrides}, {}), Layers({**after, **overrides}, {})

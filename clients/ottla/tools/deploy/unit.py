@@ -1,7 +1,8 @@
-"""The systemd unit of a node. Pure.
+"""Generates the text of a node's systemd unit for `ottla deploy`. This module does no I/O.
 
-The unit is written with the machine's folder. Only the machine knows where Ottla is installed, so
-`ottla deploy install` adds that in a drop-in.
+The unit is generated on the administrator's computer, which does not know where Ottla is installed
+on the target machine. `ottla deploy install` therefore adds the path of the program in a drop-in
+file.
 """
 
 from __future__ import annotations
@@ -15,8 +16,8 @@ from ottla.tools.deploy.plan import CONFIG_FOLDER, Settings, data_folders, writt
 UNIT: Final = "ottla.service"
 USER: Final = "ottla"
 MEMORY_PERCENT: Final = 90
-"""The share of the machine's memory that several brokers divide. Without a limit, each broker would
-count on all of the memory.
+"""If a machine runs several brokers, they divide this percentage of its memory among them. Without
+a limit, each broker would count on all of the memory.
 """
 _HIDDEN_PATHS: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")
 _READ_ONLY_PATHS: Final = ("/usr", "/etc")
@@ -26,7 +27,8 @@ _HEADER: Final = "# Written by 'ottla deploy'. Put changes into a drop-in: syste
 def unit_text(settings: Settings, brokers: int = 1) -> str:
     """Return the systemd unit of a node.
 
-    The node waits for its own disks, but not for the archive, because it can serve without one.
+    systemd starts the node once its data folders are mounted. It does not wait for the archive (the
+    backup storage), because the node can serve clients without it.
     """
     writable = "".join(
         f"BindPaths=-{_quoted(folder)}\n"
@@ -82,7 +84,9 @@ WantedBy=multi-user.target
 def drop_in_text(command: Sequence[str], program_folders: Iterable[Path], brokers: int = 1) -> str:
     """Return the drop-in that names the server's command.
 
-    Inside a home folder, the service sees only `program_folders`, even if the home is private.
+    The unit hides home folders from the service. If Ottla is installed in one, the drop-in
+    bind-mounts `program_folders`. The service can then read them even if the home folder is
+    private.
     """
     words = [*command, "--config", f"{CONFIG_FOLDER}/node.toml", *server_options(brokers)]
     start = " ".join(map(_quoted, words))
@@ -99,7 +103,9 @@ def server_options(brokers: int) -> list[str]:
 
 
 def is_hidden(path: Path) -> bool:
-    """Return whether the service sees this path only if the unit names it."""
+    """Return whether the unit's sandbox hides this path from the service, unless it is
+    bind-mounted.
+    """
     return any(map(path.is_relative_to, _HIDDEN_PATHS))
 
 

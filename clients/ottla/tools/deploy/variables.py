@@ -1,6 +1,8 @@
-"""Files of environment variables, such as the credentials of an archive. Pure.
+"""Parses and writes files of environment variables for `ottla deploy`, such as the credentials of
+the backup storage. This module does no I/O.
 
-People write them for a shell or for docker. systemd would silently skip a line with `export`.
+People write such files for a shell or for docker, but systemd silently skips a line that begins
+with `export`. The file is therefore parsed here, and rewritten in a form that systemd accepts.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ NAMING_FILES: Final = (
     "GOOGLE_APPLICATION_CREDENTIALS",
     "GOOGLE_SERVICE_ACCOUNT",
 )
-"""The variables that name a file. Each machine needs a copy of that file."""
+"""The variables whose value is the path of a file. Each machine needs a copy of that file."""
 
 _LINE: Final = re.compile(
     r"""(?:export\s+)?([A-Za-z_]\w*)\s*=\s*

@@ -1,4 +1,8 @@
-"""The archive of a local cluster, which is one of its settings."""
+"""Prepares the archive of a cluster that runs on this machine.
+
+The *archive* is the folder or object store that holds backups and tiered storage. The setting
+`ottla.archive.url` points to it.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,8 @@ def archive_url(archive: Path | str) -> str:
 def create_archive(url: str) -> None:
     """Create the folder of a new archive.
 
-    Brokers never create it, since a missing folder may only be unmounted.
+    Brokers never create it, because a missing folder could mean that its file system is not
+    mounted.
     """
     if url and not _is_url(url):
         try:
@@ -35,7 +40,8 @@ def create_archive(url: str) -> None:
 def change_archive(old: str, new: str, cluster_id: str) -> None:
     """Prepare the archive `new` for an existing cluster.
 
-    Raises ConfigError if `new` is no copy of `old`, unless the cluster has never written to `old`.
+    If the cluster has never written to the archive `old`, `new` is created. Otherwise `new` must be
+    a copy of `old`. Raises ConfigError if `new` is a folder that contains no archive.
     """
     members = [] if _is_url(old) else [path.name for path in Path(old, "clusters").glob("*")]
     if not old or (members and cluster_id not in members):

@@ -1,7 +1,8 @@
 """The certificates of a secure local cluster.
 
-They need the library cryptography. If the server is installed apart, its interpreter writes them:
-``python -m ottla.tools.local.certificates FOLDER NODE_ID…``.
+Writing them needs the library cryptography. If the server is installed in a separate Python
+environment, that environment's interpreter runs this module to write them: ``python -m
+ottla.tools.local.certificates FOLDER NODE_ID…``.
 """
 
 from __future__ import annotations

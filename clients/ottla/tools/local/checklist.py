@@ -1,6 +1,10 @@
-"""The checklist of docs/deploy/production.md, as far as a client can check it. Pure.
+"""Checks a cluster against the production checklist in docs/deploy/production.md, for `ottla
+doctor`. This module does no I/O.
 
-A setting that a broker does not report, as in another release or in Apache Kafka, is not judged.
+The input is `ClusterFacts`, which holds what a client could read from the cluster. Each unmet item
+becomes a `Finding`: a problem with the steps that fix it. A *hint* is a finding that is only
+advice, and does not make the cluster unhealthy. If a broker does not report a setting, as in
+another release or in Apache Kafka, that setting is not checked.
 """
 
 from __future__ import annotations
@@ -38,9 +42,12 @@ def _check_setting(
     before: Sequence[Step] = (),
     value: str = "",
 ) -> Iterator[Finding]:
-    """Report the brokers with a wrong value. `change` describes the edit of their files.
+    """Yield a finding for each wrong value of the setting `name`, with the brokers that have that
+    value.
 
-    `value` is the right value of a setting that can also be set at run time.
+    `effect` describes the consequence, and `change` describes how to edit the brokers' settings
+    files. `before` are steps that must come first. `value` is the correct value, and is passed only
+    for a setting that can also be set at run time.
     """
     brokers: dict[str, list[int]] = {}
     for broker_id, settings in facts.settings.items():
@@ -60,7 +67,10 @@ def _change_settings_step(text: str, node_ids: Iterable[int]) -> Step:
 
 
 def _topic_config_steps(changes: Mapping[str, str]) -> list[Step]:
-    """Return the steps that change the first topics. The next diagnosis names the others."""
+    """Return the commands that change the settings of at most `NAMES_MAX` topics.
+
+    Once these are fixed, the next run of `ottla doctor` lists the remaining topics.
+    """
     return [
         command_step("run {}", "config", "set", changes[topic], "--topic", topic)
         for topic in sort_user_topics_first(changes)[:NAMES_MAX]
@@ -68,7 +78,7 @@ def _topic_config_steps(changes: Mapping[str, str]) -> list[Step]:
 
 
 def _add_brokers_steps(facts: ClusterFacts) -> list[Step]:
-    """Return the step that three replicas need first, if there is one."""
+    """Return a step to add brokers if fewer than three can take replicas, and otherwise no step."""
     usable_count = sum(not facts.is_drained(broker_id) for broker_id in facts.places)
     if usable_count >= _REPLICAS_MIN:
         return []
@@ -157,7 +167,8 @@ def _check_min_isr(facts: ClusterFacts) -> Iterator[Finding]:
         for partition in known
         if partition.min_insync_replicas == 1 < len(partition.replicas)
     }:
-        # With fewer replicas in sync, the higher minimum would block writes at the next restart.
+        # Skip topics with fewer than three replicas in sync. With min.insync.replicas=2, the next
+        # restart of a broker would block their writes.
         weak = {partition.topic for partition in known if len(partition.isr) < _REPLICAS_MIN}
         problem = "min.insync.replicas=1, so an acknowledged record may be on only one disk"
         wait = manual_step(Action.WAIT, "raise it once each partition has three in-sync replicas")
@@ -314,7 +325,8 @@ def _check_same_settings(facts: ClusterFacts) -> Iterator[Finding]:
     brokers: dict[str, dict[str, list[int]]] = {}
     for broker_id, settings in sorted(facts.settings.items()):
         effective = dict(settings)
-        # A controller failover can put these values into effect.
+        # Compare the values that this node would apply as the active controller, because a
+        # controller failover can put them into effect.
         if (host := facts.hosts.get(broker_id)) is not None:
             effective["min.insync.replicas"] = str(host.min_insync_replicas)
             effective[UNCLEAN] = str(host.unclean_election).lower()
@@ -383,9 +395,9 @@ def with_checklist(diagnosis: Diagnosis, facts: ClusterFacts, *, is_production: 
 
 
 def lacks_required(diagnosis: Diagnosis) -> bool:
-    """Return whether a hint names a required item, which contradicts "all is well".
+    """Return whether one of the hints is a required item of the checklist.
 
-    The backup does not count, because any cluster may choose to have none.
+    The output must then not say "all is well".
     """
     names = {check.name for check in CHECKS if check.is_required} - {"backup"}
     return any(hint.check in names for hint in diagnosis.hints)

@@ -1,4 +1,5 @@
-"""A local cluster in a folder.
+"""Starts and stops the nodes of a cluster on this machine, for `ottla up` and for tests. All state
+is in one folder. The *plan* (plan.py) lists the nodes with their ports and settings.
 
 Layout of the folder (mode 0700, files 0600)::
 
@@ -16,7 +17,8 @@ Layout of the folder (mode 0700, files 0600)::
 
 A node is running if its recorded process is alive, or if any process holds the lock of its logs: a
 user may have started the node by hand. In a copy of the folder, the recorded processes belong to
-the original. So the state file also records the inode of its folder.
+the original. cluster.json therefore also records the inode of its folder, and the recorded
+processes are ignored if the inode differs.
 """
 
 from __future__ import annotations
@@ -183,7 +185,7 @@ class LocalCluster:
 
     @property
     def security(self) -> Security | None:
-        """The identity with which clients may do everything, or None if the cluster is open."""
+        """The administrator's credentials for clients, or None if the cluster is not secure."""
         return administrator(self.directory) if self.plan.secure else None
 
     def folder(self, node_id: int) -> Path:
@@ -286,7 +288,9 @@ class LocalCluster:
         return process
 
     def start_all(self, *, tied: bool = False, arguments: Sequence[str] = ()) -> None:
-        """Start every node that does not run, through the launcher if there is one."""
+        """Start every node that does not run, through the shared launcher if there is one. The
+        launcher is a helper process that starts nodes faster (launcher.py).
+        """
         stopped = [node for node in self.plan.nodes if self.process(node.node_id) is None]
         if not stopped:
             return
@@ -321,7 +325,11 @@ class LocalCluster:
         return node_id in self._initialised
 
     def mark_initialised(self) -> None:
-        """Record that every node has its data. After that, an empty folder means lost data."""
+        """Record that every node has initialised its data folder.
+
+        Later starts omit `--initialize`, so a node treats an empty folder as lost data instead of
+        as a new cluster.
+        """
         self._initialised = {node.node_id for node in self.plan.nodes}
         self.save()
 
@@ -410,7 +418,9 @@ class LocalCluster:
         self._reap(node_id)
 
     def mark_killed(self, node_id: int) -> None:
-        """Note in a node's output that the user killed it. The next start replaces the output."""
+        """Record in a node's output.log that the user killed it. The next start replaces the
+        output.
+        """
         path = self.folder(node_id) / "output.log"
         with (
             contextlib.suppress(OSError),

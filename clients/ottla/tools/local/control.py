@@ -1,4 +1,7 @@
-"""The control channel from a test into the nodes that it starts (broker/node/testing/).
+"""The channel on which a test sends commands to the nodes that it starts, for example to inject a
+fault or to move the clock. broker/node/testing/ executes them. A *kept* command stays in force, and
+also reaches nodes that start or resume later. A *hit* is a request that an injected fault has
+failed or delayed.
 
 Only a node with the flag ``--test-control FOLDER`` has the channel. The folder has mode 0700:
 
@@ -173,8 +176,8 @@ class Control:
         """Send a command that stays in force in all nodes, and replace its earlier arguments.
 
         Nodes that run and are not paused have applied it when this returns. The others apply it
-        when they start or resume. They skip earlier arguments, so the arguments must describe a
-        state, not a step.
+        when they start or resume. Such a node sees only the latest arguments, so the arguments must
+        describe a complete state, not an increment.
         """
         before, awake = self._persistent_commands, self.awake()
         self._write_persistent_commands({**before, command: arguments})
@@ -207,7 +210,7 @@ class Control:
     def _exchange(self, node_ids: Iterable[int], request: Mapping[str, Any]) -> dict[int, Any]:
         """Send a request to nodes, and return their results.
 
-        A node that ends meanwhile has none.
+        A node that exits meanwhile is missing from the results.
         """
         line = json.dumps(request).encode() + b"\n"
         waiting = list(node_ids)
@@ -256,8 +259,9 @@ class HitCounter:
     """Counts the hits of one fault in all nodes of a test cluster.
 
     The count is the length of a file in the folder of the control channel. A node appends one byte,
-    and its position in the file is the number of its hit. This needs no lock, which a paused node
-    could keep, and a killed node loses no count. The fault is over when the file is gone.
+    and its position in the file is the number of its hit. A lock is avoided because a paused node
+    could hold it for ever. The count also survives a killed node. The fault is over when the file
+    is gone.
 
     `times` limits the hits; None is no limit.
     """

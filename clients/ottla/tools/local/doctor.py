@@ -1,8 +1,9 @@
-"""Diagnoses a cluster's health. Each finding is one sentence with its remedy. Pure.
+"""Diagnoses a cluster's health from facts that were collected earlier. This module does no I/O.
 
-`diagnose` serves `ottla doctor`, `ottla status` and the console. The commands collect its facts in
-health.py, and the console in broker/http/site/health.py. What an observer could not see is among
-the facts, and becomes a finding. The package `diagnosis` has the findings of each subject.
+The result is a list of *findings*, each of which is one problem with its remedy. `ottla doctor`,
+`ottla status` and the web console all call `diagnose`. The commands collect the facts in health.py,
+and the console collects them in broker/http/site/health.py. If a part of the cluster could not be
+read, that also becomes a finding. The package `diagnosis` contains the individual checks.
 """
 
 from __future__ import annotations
@@ -91,7 +92,9 @@ class Diagnosis:
 
 
 def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> Diagnosis:
-    """Return all findings, causes before consequences. Calls `pause` for each partition."""
+    """Return all findings, causes before consequences. `pause` is called for each partition, so
+    that the caller can let other work run.
+    """
     findings = [*stopped_nodes(facts), *reported_problems(facts), *check_addresses(facts)]
     if any(address.error is None for address in facts.addresses):
         findings += [
@@ -100,7 +103,8 @@ def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> D
             *silent_voters(facts),
         ]
         findings += check_partitions(facts, pause)
-        # One move fixes both.
+        # Report shared racks only if no replicas share a machine, because one reassignment fixes
+        # both.
         findings += [*shared_machines(facts, pause)] or [*shared_racks(facts, pause)]
     findings += [*_check_archives(facts), *_check_free_space(facts), *_unchecked_findings(facts)]
     return Diagnosis(

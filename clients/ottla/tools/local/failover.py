@@ -1,4 +1,6 @@
-"""Kills a node of a local cluster, and observes which nodes take over its work."""
+"""Observes the failover after `ottla kill` has killed a node of a local cluster: which nodes become
+the active controller and the partitions' leaders.
+"""
 
 from __future__ import annotations
 

@@ -1,10 +1,12 @@
-"""Settings with which producers and consumers leave a silent broker after about three seconds.
+"""Client settings with which producers and consumers give up on an unresponsive broker after about
+three seconds.
 
-A broker that is cut off or has lost power refuses no connection. Only its own time-outs make a
-client look for the new leader, and their defaults are 30 to 60 seconds.
+If a broker is cut off from the network or has lost power, its clients receive no connection error.
+A client looks for the new leader only when its own time-outs expire, and their defaults are 30 to
+60 seconds.
 
-An admin client also applies the time-out of a request to operations that may need longer, such as
-creating thousands of partitions.
+These settings do not suit an admin client. It also applies the request time-out to operations that
+may need longer, such as creating thousands of partitions.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""A finding of the doctor, its kinds, and the words that findings share. Pure."""
+"""Defines `Finding`, which is one problem that `ottla doctor` reports, together with its remedy.
+
+A remedy consists of *steps*, which are commands or manual actions. A *hint* is a finding that is
+only advice. A *procedure* is the section of the manual that covers a kind of finding. This module
+also has the text helpers that the checks share, and does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +22,10 @@ FIX_CAUSES_STEP: Final = manual_step(Action.WAIT, "mend the problems above")
 
 
 class FindingKind(StrEnum):
-    """The kinds of the doctor's own findings and hints. No value is also one of `ProblemKind`."""
+    """The kinds of findings and hints that `ottla doctor` detects itself.
+
+    Problems that a node reports have a `ProblemKind` instead, and the two enums share no value.
+    """
 
     CLUSTER_STOPPED = "cluster_stopped"
     NODE_STOPPED = "node_stopped"

@@ -1,4 +1,6 @@
-"""Restores the disk after a first start that failed."""
+"""Removes the files and folders that `ottla up` has created, if the first start of a new cluster
+fails.
+"""
 
 from __future__ import annotations
 
@@ -38,5 +40,5 @@ def left_as_found(directory: Path, made: Sequence[Path]) -> Iterator[None]:
             elif not cluster.has_partition_logs():
                 cluster.empty()
             for folder in made:
-                folder.rmdir()  # fails if the folder is not empty
+                folder.rmdir()  # # fails if the folder is not empty
         raise

@@ -57,8 +57,8 @@ def _try_lock(directory: Path) -> IO[str] | None:
         ) from None
     try:
         lock_file(file.fileno())
-        # Another command may have deleted the cluster, this file included, before it released the
-        # lock.
+        # The previous holder of the lock may have deleted the cluster, including this lock file.
+        # The lock is valid only if the open file is still the one at `path`.
         if os.path.samestat(os.fstat(file.fileno()), path.stat()):
             return file
     except OSError:

@@ -1,4 +1,14 @@
-"""Collects what `ottla status` and `ottla doctor` show about a cluster, as a client sees it."""
+"""Reads the state of a cluster through its client and HTTP ports, for `ottla status` and `ottla
+doctor`.
+
+`observe` returns the snapshot that `ottla status` prints. `observe_for_doctor` collects the *facts*
+from which doctor.py derives its *findings*, which are problems with their remedies. A part of the
+cluster that cannot be read is recorded as *unseen*, with the reason.
+
+The parameter `local` is the cluster's folder if `ottla up` runs it on this machine, and otherwise
+None. To *dial* an address means to connect to it. An *isolated* broker runs, but reports that it is
+cut off from its cluster.
+"""
 
 from __future__ import annotations
 
@@ -72,14 +82,16 @@ QUORUM_SECONDS_MAX = 2.0
 QUORUM_ATTEMPTS_MAX = 2
 _CLUSTER_WIDE_SOURCE = "cluster (dynamic)"
 GROUPS_MAX = 1_000
-"""The doctor looks for stalled members in this many stable groups."""
+"""`ottla doctor` checks at most this many stable groups for members that do not fetch their
+partitions.
+"""
 
 
 def active_controller(address: str, security: Security | None = None) -> int | None:
     """Return the node that leads the controller quorum, or None if the quorum has no leader.
 
-    The controller that DescribeCluster and Metadata name is the broker to which clients send their
-    requests. It need not be a controller at all.
+    The controller id in DescribeCluster and Metadata responses is only the broker to which clients
+    send their admin requests. It need not be a controller at all.
     """
     return _read_quorum(address, security).leader_id
 
@@ -92,7 +104,10 @@ class _QuorumReport:
     silent_voters: Sequence[int] = ()
     hosts: Sequence[str] = ()
     unseen: Reason | None = None
-    """Why the voters are unknown. `leader_id` is then the broker that DescribeCluster names."""
+    """Why the quorum could not be described, or None if it could.
+
+    If this is set, `leader_id` is only the controller id from DescribeCluster.
+    """
     voters: Mapping[int, str] = field(default_factory=dict)
 
 
@@ -164,7 +179,8 @@ class ClusterStatus:
     def rates(self, earlier: ClusterStatus | None) -> dict[str, float]:
         """Return the records per second of each topic since `earlier`.
 
-        Only end offsets count, because retention and lost leaders change `records` too.
+        The rate is computed from the end offsets. `records` is not suitable, because it also
+        changes when retention deletes records or a partition loses its leader.
         """
         if earlier is None or self.taken_at <= earlier.taken_at:
             return {}
@@ -274,10 +290,11 @@ def http_address_of(admin: Admin, broker_id: int, address: str) -> str | None:
 
 
 def _published_address(url: str, broker_address: str) -> str | None:
-    """Return the ``host:port`` of an advertised URL on the broker's own host.
+    """Return the ``host:port`` of a broker's advertised HTTP URL, if the URL has the broker's own
+    host.
 
-    That may be a published port of a container. Returns None for other URLs, since a proxy may
-    serve all brokers there.
+    The port may be a published port of a container. Returns None for a URL on another host, which
+    could be a proxy for all brokers.
     """
     match = re.fullmatch(r"http://(([^/]+):[0-9]+)/?", url.strip())
     if match is None:
@@ -319,7 +336,8 @@ def observe_for_doctor(
     responding = [probe.address for probe in facts.addresses if probe.error is None]
     if not responding:
         return _with_problems(facts, local, http_addresses, security)
-    # A broker that is cut off from the quorum has old metadata, so another one is asked.
+    # A broker that is cut off from the quorum has outdated metadata. Prefer a broker that reports a
+    # quorum leader.
     source, quorum = responding[0], _QuorumReport()
     for address in responding[:QUORUM_ATTEMPTS_MAX]:
         if (reported := _read_quorum(address, security)).leader_id is not None:
@@ -341,7 +359,8 @@ def observe_for_doctor(
             facts = replace(facts, stalled_members=_stalled_members(admin))
     facts = _with_problems(facts, local, http_addresses, security)
     leader_id = None if quorum.unseen else quorum.leader_id
-    # The active controller has no broker that serves clients.
+    # If the active controller is not one of the listed brokers, it has not been asked for its
+    # problems yet. Ask for them through a broker.
     if leader_id is not None and leader_id not in facts.places:
         facts = _with_report(facts, leader_id, report_of_node(source, leader_id, security))
     return _with_brokers(facts, security)
@@ -400,7 +419,9 @@ def _responding_brokers(facts: ClusterFacts) -> dict[int, str]:
 
 @contextlib.contextmanager
 def _record_if_unseen(subject: str, unseen: list[UncheckedPart]) -> Iterator[None]:
-    """If a request fails, end the block and note its subject in `unseen`."""
+    """If a request in the block fails, leave the block without an error, and append `subject` and
+    the reason to `unseen`.
+    """
     try:
         yield
     except OttlaError as error:
@@ -410,7 +431,10 @@ def _record_if_unseen(subject: str, unseen: list[UncheckedPart]) -> Iterator[Non
 def _with_fenced_brokers(
     facts: ClusterFacts, admin: Admin, security: Security | None
 ) -> ClusterFacts:
-    """Add the fenced brokers, which are not advertised. Some may run and be isolated."""
+    """Add the fenced brokers, which ordinary metadata omits.
+
+    Also add the problems of those that still run and report that they are isolated.
+    """
     unseen, fenced = [*facts.unseen], {}
     with _record_if_unseen("the fenced brokers", unseen):
         brokers = _describe_with_fenced(admin).brokers
@@ -483,7 +507,8 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
 def _has_hidden_topics(admin: Admin, known: Collection[str], broker_ids: Iterable[int]) -> bool:
     """Return whether the cluster has topics that this user may not see.
 
-    Ottla before 0.5.0 and Apache Kafka cannot report that, so their lists of logs are checked.
+    Ottla before 0.5.0 and Apache Kafka cannot report that, so this then checks whether a broker
+    stores logs of topics that are not in `known`.
     """
     cluster = admin.cluster
     is_hidden = cluster.retry(
@@ -500,7 +525,7 @@ def _has_hidden_topics(admin: Admin, known: Collection[str], broker_ids: Iterabl
 
 
 def _with_brokers(facts: ClusterFacts, security: Security | None) -> ClusterFacts:
-    """Add what only each broker knows."""
+    """Add the settings, the load and the host report of each responding broker."""
     settings, loads, hosts, unread, unseen = {}, {}, {}, [*facts.unread], [*facts.unseen]
     throttled: list[int | None] = []
     run_time_defaults: set[str] = set()

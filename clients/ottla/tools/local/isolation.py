@@ -1,6 +1,8 @@
 """Finds isolated brokers, for `ottla doctor`, `ottla status` and `ottla broker serve-reads`.
 
-To an ordinary client, such a broker only closes connections, and the other brokers do not list it.
+A broker is *isolated* if it runs but is cut off from the rest of its cluster. It closes the
+connections of ordinary clients, and the other brokers do not list it. This module therefore asks
+such a broker directly for its isolation status.
 """
 
 from __future__ import annotations
@@ -49,7 +51,7 @@ def isolation_at(address: str, security: Security | None) -> Isolation | None:
             if not status.cause:
                 return None
             metadata = connection.request(ApiKey.METADATA, MetadataRequest([]), MetadataResponse)
-        steps = steps_from_json(steps_as_json(status.steps))  # this checks them
+        steps = steps_from_json(steps_as_json(status.steps))  # # the round trip validates the steps
     except (OttlaError, ValueError, KeyError):
         return None
     reported = Problem(ProblemKind.BROKER_ISOLATED, status.cause, status.remedy, steps)
@@ -75,9 +77,11 @@ def isolated_among_fenced(addresses: Iterable[str], security: Security | None) -
 
 
 def check_others_are_down(address: str, bootstrap: str, security: Security | None) -> None:
-    """Raise OttlaError if a controller confirms a broker other than the one at `address`.
+    """Raise OttlaError if another broker reports that a controller still confirms its membership.
 
-    The isolated broker cannot know that, but this client may reach both sides of the network fault.
+    The isolated broker at `address` cannot tell whether the other nodes are down or only
+    unreachable. This client may reach both sides of the network fault, so it asks the other
+    brokers.
     """
     isolation = isolation_at(address, security)
     others = {*map(str, parse_bootstrap(bootstrap))} - {address}

@@ -38,7 +38,11 @@ from ottla.tools.local.processes import NodeProcess, ProcessIdentity, process_st
 REPORT_BYTES_MAX: Final = 32
 
 _open_nodes: set[ForkedNode] = set()
-"""Keeps the sockets open, or a tied node would stop when its cluster is garbage collected."""
+"""References to all forked nodes, which keep their sockets open.
+
+A node that was started with `--exit-with-parent` stops when its standard input closes. Without
+these references, that would happen when its cluster object is garbage collected.
+"""
 
 
 READY: Final = b"ready"
@@ -46,13 +50,18 @@ _RESPONSE_SECONDS_MAX: Final = 60.0
 
 _lock = threading.Lock()
 _launchers: list[Launcher] = []
-"""All launchers. The last one is in use, and each other one ends with its last node."""
+"""All launchers that this process has started.
+
+The last one is in use. Each earlier launcher exits when its last node has exited.
+"""
 
 
 class ForkedNode(NodeProcess):
-    """A node that the launcher has forked. `tie` is the other end of its standard input.
+    """A node that the launcher has forked. `tie` is this process's end of the node's standard
+    input.
 
-    If the launcher ends first, the node is known only by its identity, and has no exit code.
+    If the launcher exits first, no exit code is reported. The node is then tracked by its process
+    id and start time.
     """
 
     __slots__ = ("_exit_code", "_reports", "_tie")
@@ -89,7 +98,10 @@ class ForkedNode(NodeProcess):
         _open_nodes.discard(self)
 
     def _wait_report(self, timeout_seconds: float) -> bool:
-        """Wait for the exit code. Return False if it may still arrive."""
+        """Wait for the launcher to report the node's exit code.
+
+        Returns True if the code has arrived or can never arrive, and False after the time-out.
+        """
         descriptor = self._reports.fileno()
         if self._exit_code is not None or descriptor < 0:
             return True
@@ -105,7 +117,12 @@ class ForkedNode(NodeProcess):
 
 
 class Launcher:
-    """A launcher process. `inherited` is what it passes on from this process to its nodes."""
+    """A launcher process.
+
+    `inherited` is a snapshot of what the launcher inherited from this process, such as the
+    environment variables. Its nodes inherit the same state, so the launcher is reused only while
+    the snapshot is still current.
+    """
 
     def __init__(self, inherited: object) -> None:
         self.inherited = inherited
@@ -171,7 +188,7 @@ class Launcher:
         return ForkedNode(node_id, int(pid), reports, tie)
 
     def retire(self) -> None:
-        """Request no more nodes."""
+        """Close the socket for requests. The launcher exits once its nodes have exited."""
         self._requests.close()
 
 

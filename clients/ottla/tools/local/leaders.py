@@ -1,8 +1,9 @@
 """Restores the preferred leaders of a local cluster that has restarted with its data.
 
-The brokers that return first lead all partitions. The controller would move the leaders back some
-seconds later, when the user's program already runs. Some calls of clients do not retry after such
-a move, for example librdkafka's query of watermarks.
+The brokers that start first become the leaders of all partitions. The controller would move the
+leaders back some seconds later, when the user's program already runs. The start therefore moves
+them itself, because some client calls do not retry after such a move, for example librdkafka's
+query of watermarks.
 """
 
 from __future__ import annotations
@@ -87,7 +88,9 @@ def _wait_for_brokers(
     options: ClientOptions,
     is_done: Callable[[Partitions], bool],
 ) -> Partitions:
-    """Wait until `is_done` accepts each broker's metadata, or time is up. Return the last one."""
+    """Wait until `is_done` accepts the partitions in each broker's metadata, or until the time is
+    up. Return the partitions that were read last.
+    """
     deadline = time.monotonic() + WAIT_SECONDS_MAX
     partitions: Partitions = {}
     for address in parse_bootstrap(cluster.plan.bootstrap):

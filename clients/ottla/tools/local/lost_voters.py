@@ -1,7 +1,8 @@
-"""Replaces the controllers of a local cluster whose folders were deleted.
+"""Replaces the *lost voters* of a local cluster: controllers whose metadata folder was deleted.
 
 These are the steps of "Replace a controller" in docs/operate/operating.md. A file in the node's
-folder remembers the replacement until it is complete, so that an interrupted start continues it.
+folder, named "joining", exists until the replacement is complete, so that an interrupted start
+continues it.
 """
 
 from __future__ import annotations
@@ -19,10 +20,11 @@ _JOINING_FILE: Final = "joining"
 
 
 def lost_voters(cluster: LocalCluster) -> list[int]:
-    """Return the controllers that have lost their metadata.
+    """Return the controllers that were initialised once, but whose metadata folder lacks the file
+    voter.mark.
 
-    A metadata.log.dir outside the cluster's folder may be a disk that is not mounted. Such a node
-    reports that itself.
+    If the user has set metadata.log.dir, this returns none. That folder may be on a disk that is
+    merely not mounted, and the node reports this itself.
     """
     if "metadata.log.dir" in cluster.plan.settings:
         return []

@@ -1,9 +1,11 @@
-"""Nodes that end with the program that watches them, also when another command restarts them.
+"""Makes the nodes of a local cluster exit together with `ottla up`, even if another command has
+restarted them.
 
 `ottla up` in the foreground gives each node a pipe as its standard input, and a node ends when that
-pipe closes. A node that `ottla restart` starts has another parent. Its standard input is the named
-pipe `cluster.pipe` in the cluster's folder, which the foreground command holds open as long as it
-lives. The pipe has no other use, and nothing is written to it.
+pipe closes. A node that `ottla restart` starts has a different parent process, and cannot inherit
+that pipe. Its standard input is instead the named pipe `cluster.pipe` in the cluster's folder,
+which the foreground command holds open as long as it lives. The pipe has no other use, and nothing
+is written to it.
 """
 
 from __future__ import annotations
@@ -42,7 +44,9 @@ def held(directory: Path) -> Iterator[None]:
 
 
 def tied_input(directory: Path) -> int | None:
-    """Return a descriptor for a node's standard input, or None if no `ottla up` is watching."""
+    """Return a descriptor for a node's standard input, or None if no `ottla up` runs in the
+    foreground.
+    """
     try:
         descriptor = os.open(directory / PIPE, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     except OSError:

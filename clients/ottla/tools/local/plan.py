@@ -1,4 +1,5 @@
-"""The plan of a local cluster: its nodes, ports and settings. Pure.
+"""Describes a cluster that `ottla up` or a test runs on this machine. Its *plan* lists the nodes,
+their ports and their settings. This module does no I/O.
 
 A cluster of one or two brokers has one controller, a larger one has three. The other nodes are only
 brokers. The default settings make records as durable as the number of brokers allows: replication
@@ -33,8 +34,11 @@ HTTP_PORT_DISTANCE = 1_000
 EPHEMERAL_PORT_MIN = 32_768
 """The first port that Linux assigns to outgoing connections. macOS begins higher."""
 _PORT_CYCLE = 25_000
-"""The step by which ports wrap around. No two of the distances above differ by a multiple of it, so
-wrapped ports do not collide.
+"""A derived port that would fall into the ephemeral range is lowered by this amount until it is
+below that range.
+
+No two of the `*_PORT_DISTANCE` values differ by a multiple of this amount, so the lowered ports do
+not collide.
 """
 PORTS_PER_NODE = 4
 EVERYWHERE = ("", "0.0.0.0", "::", "[::]")
@@ -70,7 +74,7 @@ class ClusterPlan:
     nodes: tuple[NodePlan, ...]
     settings: Mapping[str, SettingValue] = field(default_factory=dict)
     secure: bool = False
-    """Whether all connections use TLS and clients need a name and a right."""
+    """Whether all connections use TLS and clients need a login and ACLs."""
 
     @property
     def voters(self) -> tuple[NodePlan, ...]:

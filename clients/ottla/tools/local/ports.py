@@ -1,4 +1,8 @@
-"""Checks and finds free ports on this machine."""
+"""Checks and finds free ports on this machine.
+
+To *claim* a port is to reserve it among the Ottla processes of this user, such as parallel test
+workers. A claim does not bind the port, so an unrelated program can still take it.
+"""
 
 from __future__ import annotations
 
@@ -20,8 +24,9 @@ _FIRST, _LAST = 10_000, 30_000
 _TRIES_MAX = 1_000
 _CLAIMED_MAX = 2_000
 
-# A port is free until its node starts, and whenever the node is stopped. Without this list, another
-# cluster of the same process could receive the port meanwhile.
+# The ports that this process has claimed. A port is unbound until its node starts, and whenever the
+# node is stopped. Without this list, another cluster of the same process could receive the port
+# meanwhile.
 _claimed_ports: deque[int] = deque()
 
 

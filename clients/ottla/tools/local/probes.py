@@ -1,4 +1,8 @@
-"""Asks one broker what it knows. A start waits with this module, so it imports little."""
+"""Asks one broker for its cluster id, or for the brokers that it lists.
+
+The start of a local cluster polls these functions until the cluster is ready. The module has few
+imports, so that it does not slow down the start.
+"""
 
 from __future__ import annotations
 

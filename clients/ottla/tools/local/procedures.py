@@ -1,6 +1,7 @@
-"""The section of the manual to follow for each finding of the doctor.
+"""Maps each kind of problem that `ottla doctor` reports to the section of the manual that explains
+how to fix it.
 
-Each link is a path in the repository. tests/unit/test_procedures.py checks the sections.
+Each link is a path in the repository. tests/unit/test_procedures.py checks that the sections exist.
 """
 
 from __future__ import annotations

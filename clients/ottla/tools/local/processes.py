@@ -141,10 +141,12 @@ def check_settings(settings_file: Path, *options: str) -> str | None:
 
 
 def node_environment() -> dict[str, str]:
-    """Return the environment without node settings, which would override a node's file.
+    """Return the environment for a node. It omits the `OTTLA_*` variables, which would override the
+    node's settings file.
 
     Two added variables declare that all nodes get the same settings, and listen on both loopback
-    addresses. They are variables because earlier releases ignore unknown variables.
+    addresses. They are passed as variables instead of settings because a server of an earlier
+    release ignores unknown variables.
     """
     inherited = {name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")}
     return {**inherited, "OTTLA_SETTINGS_SHARED": "true", "OTTLA_IPV6_LOOPBACK_ENABLE": "true"}
@@ -159,8 +161,9 @@ def start_node(
 ) -> NodeProcess:
     """Start a node in its own session, so that Ctrl-C reaches only the program that watches it.
 
-    With ``--exit-with-parent`` among `arguments` the node stops when its standard input closes.
-    That is the descriptor `tied_to`, or a pipe that closes when this process dies, however it dies.
+    With ``--exit-with-parent`` among `arguments` the node stops when its standard input closes. Its
+    standard input is the descriptor `tied_to`, or a pipe that closes when this process dies,
+    however it dies.
     """
     tied = "--exit-with-parent" in arguments
     standard_input = subprocess.PIPE if tied else subprocess.DEVNULL
@@ -184,8 +187,7 @@ def start_node(
 def lock_holder(lock_file: Path) -> ProcessIdentity | None:
     """Return the process that holds the flock on `lock_file`, or None.
 
-    The result is also None if this process cannot see the other one, for example inside a
-    container.
+    The result is also None if this process cannot see the holder, for example inside a container.
 
     A node holds an flock on `log/.lock` while it runs. The kernel releases the lock when the
     process ends, for whatever reason. So the lock is reliable even where a recorded process id is

@@ -20,7 +20,10 @@ ALERT_RULES: Final = Path(__file__).parents[4] / "deploy" / "prometheus" / "aler
 
 
 def prometheus_config(plan: ClusterPlan, alert_rules: Path | None) -> str:
-    """Return the text of the file. The dashboards and the alerts need only the job's name."""
+    """Return the text of prometheus.yml.
+
+    Ottla's dashboards and alert rules depend only on the job name `ottla`.
+    """
     targets = [address for node in plan.nodes if (address := plan.http_address(node.node_id))]
     lines = ["global:", "  scrape_interval: 5s", "  evaluation_interval: 5s"]
     if alert_rules is not None:

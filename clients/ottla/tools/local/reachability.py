@@ -1,4 +1,6 @@
-"""Explains why an address cannot be reached, from the address and the kind of failure. Pure.
+"""Explains why a client cannot connect to an address, from the address and the kind of failure. The
+result is a `Finding` of `ottla doctor`: the problem and the steps that fix it. This module does no
+I/O.
 
 A broker tells its clients which address to use (`advertised.listeners`). In a container network, a
 broker has one address inside and another outside. If a client receives the address of the other
@@ -55,13 +57,13 @@ _CHECK_PUBLISHED_PORT_STEP = manual_step(
 def explain_advertised(
     broker_id: int, address: str, failure: DialFailure, asked: Iterable[str]
 ) -> Explanation | None:
-    """Return the texts of `advertised_address_finding`."""
+    """Return only the problem and the remedy of `advertised_address_finding`, or None."""
     finding = advertised_address_finding(broker_id, address, failure, asked)
     return None if finding is None else Explanation(finding.problem, finding.remedy)
 
 
 def explain_given(address: str, failure: DialFailure) -> Explanation | None:
-    """Return the texts of `bootstrap_address_finding`."""
+    """Return only the problem and the remedy of `bootstrap_address_finding`, or None."""
     finding = bootstrap_address_finding(address, failure)
     return None if finding is None else Explanation(finding.problem, finding.remedy)
 

@@ -71,10 +71,11 @@ def problems_of_broker(
 def report_of_node(
     address: str, node_id: int, security: Security | None
 ) -> list[ReportedProblem] | Reason:
-    """Return the problems of the broker at `address` or of the active controller.
+    """Return the problems of node `node_id`, which must be the broker at `address` or the active
+    controller.
 
-    If they are unknown, returns the reason. The request goes directly to `address`, since an
-    isolated broker is not in its own metadata.
+    If the problems cannot be read, returns a `Reason` instead. The request goes directly to
+    `address`, since an isolated broker is not in its own metadata.
     """
     resource = DescribeConfigsResource(ResourceKind.BROKER, str(node_id), [PROBLEMS_SETTING])
     options = ClientOptions.make(ANSWER_SECONDS_MAX, security=security)

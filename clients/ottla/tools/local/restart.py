@@ -1,4 +1,5 @@
-"""Restarts nodes one at a time, so that the cluster serves without a break.
+"""Implements `ottla restart`: a rolling restart of a local cluster, during which the cluster keeps
+serving clients.
 
 A node is restarted only while every other node is ready. Every partition then keeps its in-sync
 replicas on the others, and SIGTERM hands its leaderships over before the node stops. The active
@@ -23,7 +24,9 @@ from ottla.tools.local.lost_voters import lost_voters
 HEALTHY_SECONDS_MAX = 15.0
 """How long a restart waits for the other nodes before it refuses to begin."""
 EXPLAIN_AFTER_SECONDS = 10.0
-"""A node that needs longer to become ready may be waiting for the operator."""
+"""If a node is not ready after this time, its reasons are shown, because it may be waiting for an
+action of the operator.
+"""
 _POLL_SECONDS = 0.1
 
 
@@ -48,7 +51,8 @@ def restart(
     on_step: Callable[[str], None] = lambda _: None,
     on_delay: Callable[[str], None] = lambda _: None,
 ) -> Restarted:
-    """Restart one node, or all nodes in turn. OttlaError names those that were not restarted.
+    """Restart one node, or all nodes in turn. On failure, raises an OttlaError that lists the nodes
+    that were not restarted.
 
     `timeout_seconds` limits the wait for each node. `force` skips the check of the other nodes.
     `on_delay` receives the reasons why a started node is slow to become ready.
@@ -86,7 +90,9 @@ def restart(
 
 
 def _start_node(cluster: LocalCluster, node_id: int) -> None:
-    """Start a node. If an `ottla up` watches the cluster, the node ends with it."""
+    """Start a node. If `ottla up` runs this cluster in the foreground, the node exits when that
+    command exits.
+    """
     with contextlib.ExitStack() as stack:
         tied_to = parent_pipe.tied_input(cluster.directory)
         if tied_to is not None:
@@ -98,7 +104,7 @@ def _next_node_to_restart(cluster: LocalCluster, remaining: Sequence[int], *, fo
     """Wait until all nodes are ready, and return the next to restart.
 
     The active controller is last. If exactly one node does not become ready, it is first, because
-    its restart costs nothing and may help.
+    restarting a node that is not ready takes no healthy node away, and may fix it.
     """
     deadline = time.monotonic() + HEALTHY_SECONDS_MAX
     while not force:

@@ -1,7 +1,8 @@
 """The program of a local node: ``python -I run_ottla_server.py FOLDERS ARGUMENT…``.
 
-FOLDERS is a JSON list, from `installation.library_folders`. They follow the standard library on the
-module path, and precede the interpreter's own site-packages, which may have other versions.
+FOLDERS is a JSON list, from `installation.library_folders`. These folders are put after the
+standard library on the module path, and before the interpreter's own site-packages, which may have
+other versions of the same libraries.
 """
 
 import json

@@ -1,7 +1,8 @@
-"""Temporary folders that a later run removes if their process is killed.
+"""Temporary folders that are cleaned up even if the process that owns them is killed: a later
+process removes them.
 
-The owner holds an flock on a file in the folder, and the kernel releases it when the owner ends.
-A folder without that file is never removed: it is being created, or its owner has kept it.
+The owner holds an flock on a file in the folder, and the kernel releases it when the owner ends. A
+folder without that file is never removed: it is being created, or its owner has called `keep`.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ class TemporaryFolder:
         self.path = Path(tempfile.mkdtemp(prefix=prefix, dir=parent))
         unpublished = self.path / f"{_LOCK_NAME}.new"
         self._lock: int | None = os.open(unpublished, os.O_CREAT | os.O_RDWR, 0o600)
-        with contextlib.suppress(OSError):  # a file system without locks keeps its folders
+        with contextlib.suppress(OSError):  # # without file locks, no later run removes the folder
             lock_file(self._lock)
             # The file gets its name after it is locked, or the folder would look abandoned.
             unpublished.rename(self.path / _LOCK_NAME)

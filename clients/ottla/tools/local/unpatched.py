@@ -1,7 +1,9 @@
-"""A clock and sockets for the test cluster's own work, which the patches of a test do not reach.
+"""A clock, a sleep and sockets for `ottla.testing` that keep working when a user's test patches the
+standard library.
 
-Tests replace `socket.socket` to forbid connections, and freeze or mock the functions of `time`. The
-pytest plugin also works between such tests. It must neither fail there, nor call their mocks.
+Tests replace `socket.socket` to forbid connections, and freeze or mock the functions of `time`.
+Ottla's pytest plugin talks to the cluster while such patches are active. It must neither fail
+because of them, nor call the test's mocks.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Decodes Avro values of a search. Pure. `ottla.schemas` does the work."""
+"""Decodes Avro values with a schema that the user has supplied, for the search for records.
+
+This is a thin wrapper around `ottla.schemas` that converts its errors to FormatError. It does no
+I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Compares one value of a record with the value that a filter names. Pure."""
+"""Evaluates one comparison in a search for records, such as `total > 100`. This module does no I/O.
+
+The *sign* is the comparison's operator. The *wanted* value is the operand that the user wrote, and
+it is compared with a field, key or header of a record.
+"""
 
 from __future__ import annotations
 
@@ -30,8 +34,8 @@ class Comparison:
     """Compares values of records with a wanted value.
 
     `sign` is =, !=, <, <=, >, >= or contains. Without a sign, every value is accepted. `text` is
-    JSON, or else a string without its quotes. Raises ConfigError if `sign` needs an order and
-    `text` has none.
+    JSON, or else a string without its quotes. Raises ConfigError if `sign` is <, <=, > or >=, and
+    `text` is not a number, a time or a quoted string.
     """
 
     def __init__(self, sign: str = "", text: str = "") -> None:
@@ -41,7 +45,10 @@ class Comparison:
         self.string: str = self._value if is_quoted else text
         self._time = _as_time(self.string)
         self.is_instant = bool(self._time and _DATE_AND_TIME.match(text))
-        """Whether `=` accepts every spelling of a time. In quotes, a time is only a string."""
+        """Whether the wanted value is an unquoted date and time.
+
+        `=` then matches the same instant in any notation. A quoted time is compared as a string.
+        """
         self._number = None if is_quoted else _as_number(self._value)
         if (
             sign in _ORDERING_OPERATORS

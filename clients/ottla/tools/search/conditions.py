@@ -1,4 +1,11 @@
-"""The conditions of a filter. Each tests a record, narrows the sieve, and locates its match."""
+"""The conditions that a search filter is built from, such as "this field equals 5" or "the record
+contains this text".
+
+Each condition has three methods. `test` checks a decoded record. `narrow` adds requirements to the
+*sieve*, which is a fast pre-filter that rejects raw bytes without decoding them (sieve.py). `marks`
+finds the ranges to highlight in the displayed text of a matching record. A `Shown` is a decoded
+key, value or header.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +35,10 @@ time proportional to the pattern's length times the text's length.
 
 
 class Candidate:
-    """A record under test. Its value is decoded and parsed once, at the first need."""
+    """A record that is being checked against a filter.
+
+    Its value is decoded and parsed at most once, when a condition first needs it.
+    """
 
     def __init__(self, record: ConsumerRecord, decoder: Decoder) -> None:
         self.record, self.decoder = record, decoder
@@ -44,7 +54,11 @@ class Candidate:
         return self._value
 
     def documents(self) -> list[Any]:
-        """Return the value as parsed JSON, with and without the names of its unions' branches."""
+        """Return the value as parsed JSON, or an empty list if it is not JSON.
+
+        An Avro value with unions yields two documents: one in which each union value is wrapped in
+        the name of its branch, and one without. A path may then use either form.
+        """
         if self._documents is None:
             text = self.value().source
             texts = (text, text.plain) if isinstance(text, WithBranches) else (text,)
@@ -55,7 +69,10 @@ class Candidate:
 
 
 class Part(NamedTuple):
-    """A part of a record. `name` is that of a header."""
+    """A decoded key, value or header of a record.
+
+    `name` is the header's name, if `role` is "header".
+    """
 
     role: Literal["key", "value", "header", "other"]
     shown: Shown
@@ -75,7 +92,7 @@ class Condition(ABC):
         return
 
     def marks(self, part: Part, text: str) -> Iterator[range]:
-        """Yield the places that match in `text`, which shows `part`."""
+        """Yield the character ranges to highlight in `text`, the displayed form of `part`."""
         yield from ()
 
 
@@ -108,7 +125,10 @@ class Joined(Condition):
             condition.narrow(sub_sieve)
 
     def marks(self, part: Part, text: str) -> Iterator[range]:
-        """Yield the conditions' marks in turns, so that a limit on marks leaves some for each."""
+        """Yield the conditions' ranges in round-robin order.
+
+        If the caller limits their number, each condition still gets some highlighted.
+        """
         for turn in zip_longest(*(condition.marks(part, text) for condition in self.conditions)):
             yield from filter(None, turn)
 
@@ -251,7 +271,8 @@ class Contains(Condition):
             return shown.source == self._text.strip()
         if shown.kind == "hex" and self._hex is not None and self._hex in shown.data:
             return True
-        # A search for "e9" means those characters, not a part of the notation \xe9.
+        # Bytes that are not UTF-8 are displayed as escapes such as \xe9. A search for "e9" should
+        # not match such an escape, so they are searched only if the wanted text has a backslash.
         errors = "backslashreplace" if "\\" in self._text else "replace"
         texts = [shown.source if shown.is_json else shown.data.decode(errors=errors)]
         if "\\" in texts[0] and shown.size_bytes <= PARSED_BYTES_MAX:
@@ -299,5 +320,8 @@ def _strip_json_spacing(text: str) -> str:
 
 
 def _is_unicode(text: str) -> bool:
-    """Return whether `text` has no surrogates. A command line passes invalid UTF-8 as those."""
+    """Return whether `text` has no surrogates.
+
+    Python represents invalid UTF-8 in a command-line argument as surrogates.
+    """
     return not re.search("[\ud800-\udfff]", text)

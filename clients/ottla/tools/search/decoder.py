@@ -1,9 +1,13 @@
-"""Reads keys, values and headers as their producer meant them.
+"""Detects the format of a record's key, value and headers, and decodes them for display and search.
+Each result is a `Shown`.
 
-A schema registry's serializers name the schema before a key or value, or in a header
-(ottla/schemas/wire.py).
+The serializers of a schema registry put the schema's id or GUID in front of a key or value, or into
+a header (ottla/schemas/wire.py). Such data is called *framed*. Its schema is looked up in a cache,
+which is *refreshed* from the registry's topic if the id is unknown.
 
-A format that shows text which is not in the bytes must be known to sieve.py, or a search misses it.
+A search first runs a fast pre-filter on the raw bytes (sieve.py). If a new format produces text
+that does not occur literally in the bytes, sieve.py must be taught about it. Otherwise a search
+misses those records.
 """
 
 from __future__ import annotations
@@ -42,7 +46,10 @@ _BYTE_ORDER_MARK: Final = b"\xef\xbb\xbf"
 _SNIFFED_BYTES: Final = 2_048
 _SEARCH_CAN_MISS_NOTE: Final = "so a search can miss Avro and Protobuf records"
 _REFRESH_BURST: Final = 10
-"""How many unknown ids are looked up without a pause. After that, the limit is one per second."""
+"""How many unknown schema ids may each trigger a refresh without a pause.
+
+After that, there is at most one refresh per second.
+"""
 _CACHED_LOOKUPS_MAX: Final = 1_000
 
 
@@ -66,7 +73,10 @@ class Decoder:
         if value_format not in FORMATS:
             raise ConfigError(f"there is no format '{value_format}'; use {', '.join(FORMATS)}")
         self.warning: str | None = None
-        """Why a search can miss records that name a schema. Show it with results."""
+        """A warning that some records could not be decoded, so that a search can miss them.
+
+        The caller should display it with the results.
+        """
         self._is_incomplete = False
         """Whether the last reading of the registry's schemas has failed or stopped early."""
         self._topic = topic
@@ -90,7 +100,9 @@ class Decoder:
 
     @property
     def may_be_unframed(self) -> bool:
-        """Whether values may be in a binary format that no header announces."""
+        """Whether values may be in a binary format without a schema id, so that the raw bytes do
+        not reveal their format.
+        """
         return self._explicit_schema is not None or self._topic == OFFSETS_TOPIC
 
     @property
@@ -121,8 +133,8 @@ class Decoder:
             )
             if not self._schemas.all_versions():
                 self._fault = self.warning
-        # Look-ups that find nothing use at most a tenth of the time. A useful look-up causes no
-        # pause.
+        # Limit the refreshes that find no new schema to a tenth of the time. A refresh that has
+        # found new schemas causes no pause.
         is_useful = self._schemas.changes != changes and not self._is_incomplete
         pause = 0.0 if is_useful else max(1.0, 10 * (time.monotonic() - began))
         earliest = began - _REFRESH_BURST
@@ -184,7 +196,8 @@ class Decoder:
         version = lookup if isinstance(lookup, Version) else None
         kind = version and version.content.kind
         reason = None
-        # The user lacks the right to the subject.
+        # `is_lacking` means that the schema exists but cannot be used here. Either the user may not
+        # read its subject, or a library is missing.
         is_lacking = isinstance(lookup, str) and self._fault is None
         if version and kind != "JSON":
             try:
@@ -263,8 +276,9 @@ class Decoder:
             self._lookups, self._lookups_change_count = {}, self._schemas.changes
         if schema in self._lookups:
             return self._lookups[schema]
-        # A schema is registered before its first record, so one more refresh finds any id that
-        # exists.
+        # A schema is registered before its first record is written, so one more refresh finds any
+        # id that exists. If the rate limit prevents that refresh, the miss is not final and is not
+        # cached.
         is_final = True
         if self._next_refresh is None:
             self.refresh()

@@ -1,4 +1,9 @@
-"""Decides whether a record matches a search."""
+"""`Filter` decides whether a record matches a search in the console, the HTTP API or the command
+line.
+
+A filter also provides a *sieve*, which is a fast pre-filter that rejects raw bytes without decoding
+them, and *marks*, which are the ranges to highlight in a matching record.
+"""
 
 from __future__ import annotations
 
@@ -27,11 +32,11 @@ MARKS_MAX: Final = 200
 class Filter:
     """The conditions of a search. A record matches if it meets all that are not empty.
 
-    `key` is the whole key. `text` is a part of the key, the value or a header, in any case. Both
-    are compared with the stored text and with what the decoder shows. In JSON, spacing and escapes
-    do not count. A key or value that is a binary number matches only as a whole. `path` must exist
-    in the value, and lead to `equals` if that is given. `expressions` are in the filter language,
-    and `where` has the values of `ottla consume --where` (language.py).
+    `key` is the whole key. `text` is a part of the key, the value or a header, ignoring case. Both
+    are compared with the stored text and with the decoded text. In JSON, spacing and escapes are
+    ignored. A key or value that is a binary number matches only as a whole. `path` must exist in
+    the value, and lead to `equals` if that is given. `expressions` are in the filter language, and
+    `where` has the values of `ottla consume --where` (language.py).
 
     Raises ConfigError if a condition is not valid, or too long.
     """
@@ -54,7 +59,9 @@ class Filter:
             raise ConfigError(f"a search has at most {CONDITION_CHARACTERS_MAX:,} characters")
         self.decoder = decoder
         self.too_large = 0
-        """How many values were too large to follow the path in them."""
+        """How many records could not be checked, because their values were too large to parse as
+        JSON.
+        """
         self._schema_changes: int | None = None
         """The decoder's count of schema changes when the sieve was built."""
         self._key_bytes = key.encode(errors="surrogateescape")
@@ -101,7 +108,9 @@ class Filter:
         return bool(result)
 
     def marks(self, part: Part, text: str) -> list[range]:
-        """Return the places that match in `text`, which shows `part`, sorted and disjoint."""
+        """Return the sorted, disjoint character ranges to highlight in `text`, which is the
+        displayed form of `part`.
+        """
         merged: list[range] = []
         for mark in sorted(
             islice(self._root_condition.marks(part, text), MARKS_MAX), key=lambda span: span.start

@@ -1,4 +1,8 @@
-"""Paths into JSON values, such as ``$.order.items[0].name``. Pure."""
+"""Paths into JSON values, such as ``$.order.items[0].name``. Pure.
+
+The search for records uses these paths. A path is parsed into *steps*, each of which is a field
+name, a list index, or `EVERY` for all items.
+"""
 
 from __future__ import annotations
 
@@ -71,7 +75,10 @@ def select(value: Any, steps: tuple[Step, ...]) -> Iterator[Any]:
 
 
 def locate(text: str, steps: tuple[Step, ...], place: range | None = None) -> Iterator[range]:
-    """Like `select`, but yield where the values are in a JSON text. The text may be cut."""
+    """Like `select`, but yield the character ranges of the values in a JSON text.
+
+    The text may be truncated.
+    """
     place = place or range(len(text) - len(text.lstrip()), len(text))
     if not steps:
         yield place
@@ -84,9 +91,9 @@ def _member_ranges(text: str, start: int) -> dict[str, range] | list[range]:
     """Return the places of the values in the object or list that begins at `start`."""
     opening, stop = text[start : start + 1], start + 1
     places, names = [], []
-    with contextlib.suppress(ValueError, RecursionError):  # the text is cut, or is not JSON
+    with contextlib.suppress(ValueError, RecursionError):  # # the text is truncated, or is not JSON
         while opening in ("{", "[") and (gap := _SEPARATORS.match(text, stop)):
-            if text.startswith(("}", "]"), gap.end()):  # an error would count the text's lines
+            if text.startswith(("}", "]"), gap.end()):  # # an error would be slow: it counts lines
                 break
             name, stop = _SKIPPING_DECODER.raw_decode(text, gap.end())
             places.append(range(gap.end(), stop))

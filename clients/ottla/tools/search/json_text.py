@@ -36,7 +36,10 @@ _CHECKER: Final = json.JSONDecoder(
 
 
 def parse(data: bytes | str) -> Any:
-    """Return the value, or NOT_JSON. Fractions are exact. A byte-order mark and NaN may occur."""
+    """Parse JSON, and return the value or NOT_JSON. Fractions become exact `Decimal` values.
+
+    A byte-order mark and NaN are accepted.
+    """
     try:
         text = data if isinstance(data, str) else data.decode()
         return _PARSER.decode(text.removeprefix("\ufeff"))

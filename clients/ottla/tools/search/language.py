@@ -7,7 +7,8 @@
     SIGN       = "=" | "==" | "!=" | "<" | "<=" | ">" | ">=" | "contains"
     VALUE      = a word | "a JSON string" | 'a text without escapes'
 
-Key and header have parentheses, so that they hide no field of the value.
+`key()` and `header()` are written with parentheses, so that a plain `key` or `header` can still
+mean a field of the record's value.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from ottla.tools.search.json_path import QUOTED_NAME, parse_path
 from ottla.tools.search.json_text import NOT_JSON, parse
 
 TERMS_MAX: Final = 100
-"""Conditions, negations and pairs of parentheses in one filter, inclusive."""
+"""The most conditions, negations and pairs of parentheses in one filter, inclusive."""
 
 _WORD_END: Final = r"""(?u:(?![^\s()"']))"""
 _NO_KEYWORD: Final = rf"(?!(?:and|or){_WORD_END})"

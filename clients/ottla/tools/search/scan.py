@@ -1,13 +1,17 @@
-"""Finds the matching records of a topic in bounded steps, oldest or newest first.
+"""Finds the matching records of a topic, oldest or newest first. The work is split into *steps*,
+each limited in time and size.
 
-Each partition is read in windows of whole batches. A log can only be read forwards, so a scan from
-the newest record guesses how many offsets make a window, and corrects the guess with each one. The
-filter's sieve tests many batches at once, then single batches, then single records. Only records
-that pass are decoded.
+Each partition is read in *windows*, which are ranges of whole batches. A log can only be read
+forwards. A scan from the newest record therefore guesses how many offsets fill a window, and
+corrects the guess after each fetch.
 
-Within a partition, the order is always that of the offsets. Partitions are merged by timestamp: the
-scan continues in the partition that is furthest behind. If a step runs out of time, it returns the
-matches that it has, although another partition may have earlier ones.
+The filter's *sieve* is a fast test on raw bytes, which rejects data that cannot contain a match. It
+tests many batches at once, then single batches, then single records. Only the records that pass are
+decoded.
+
+Within a partition, records are returned in offset order. Partitions are merged by timestamp: the
+scan always continues in the partition that has progressed least. If a step runs out of time, it
+returns the matches that it has found, although another partition may have earlier ones.
 """
 
 from __future__ import annotations
@@ -44,8 +48,11 @@ WINDOW_FETCHES_MAX: Final = 4
 GROUP_BYTES: Final = 256 * 1024
 """About how many decompressed bytes the sieve tests at once."""
 RUN_BATCHES: Final = 128
+"""How many consecutive batches are considered together, so that one test may reject them all."""
 UNFILTERED_SECONDS: Final = 10.0
-"""How long a step without a filter may take, so that it can keep the order of timestamps."""
+"""How long a step without a filter may take, instead of the caller's limit. The long limit lets the
+step read every partition, and so return the records in timestamp order.
+"""
 _CODEC_POSITION: Final = ATTRIBUTES_POSITION + 1
 
 
@@ -60,7 +67,10 @@ class _PartitionScan:
     index: int
     unread: range
     is_key_partition: bool
-    """Whether the wanted key belongs here."""
+    """Whether a default partitioner would put the wanted key into this partition.
+
+    Such partitions are searched first.
+    """
     timestamp: float
     """The timestamp at the place that was read last."""
     window_bytes: int
@@ -71,7 +81,11 @@ class _PartitionScan:
 
 
 class Scan:
-    """Searches `ranges`, which are parts of a result of `log.ranges`."""
+    """One search through a topic.
+
+    `ranges` has the offsets to search in each partition, which must lie within the result of
+    `log.ranges`.
+    """
 
     def __init__(
         self,
@@ -94,7 +108,11 @@ class Scan:
 
     @property
     def cursor(self) -> dict[int, int]:
-        """Where each partition continues: the start of its range, or the stop if newest first."""
+        """For each partition, the offset at which the scan continues.
+
+        It is the start of the remaining range, or its exclusive end if the scan goes from the
+        newest record.
+        """
         ranges = {
             partition.index: self._remaining_offsets(partition) for partition in self._partitions
         }
@@ -172,7 +190,7 @@ class Scan:
         return range(unread.start, offset + 1) if self._backwards else range(offset, unread.stop)
 
     def _mark_searched(self, partition: _PartitionScan, start: int, stop: int) -> None:
-        """Note that the search has gone through these offsets."""
+        """Remove the offsets from `start` to `stop` (exclusive) from `partition.unread`."""
         unread = partition.unread
         if self._backwards:
             partition.unread = range(unread.start, max(unread.start, min(start, unread.stop)))
@@ -244,7 +262,7 @@ class Scan:
             size_bytes = 0
             for attempt in range(WINDOW_FETCHES_MAX):
                 expected = (unread.stop - reached) * partition.bytes_per_offset * 1.1
-                # After a wrong guess, the next ones are generous.
+                # If the previous fetch did not reach the end of the window, request more bytes.
                 fetch_bytes = max(round(expected), size_bytes * attempt, WINDOW_BYTES_MIN)
                 offsets = range(reached, unread.stop)
                 fetched = self._fetch(
@@ -284,7 +302,11 @@ class Scan:
                     first, size_bytes, payloads = end, 0, []
 
     def _is_ruled_out(self, run: list[Batch]) -> bool:
-        """Test many small batches with one call of each codec. Each call costs about 10 µs."""
+        """Return whether the sieve rejects all of these batches. Returns False if that is unknown.
+
+        Each call of a decompressor costs about 10 µs, which dominates for small batches. The
+        batches are therefore concatenated, and decompressed with one call for each codec.
+        """
         sieve = self._filter.sieve if self._filter else None
         if sieve is None or len(run) < RUN_BATCHES // 8 or sum(map(len, run)) > GROUP_BYTES:
             return False

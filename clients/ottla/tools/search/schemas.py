@@ -1,7 +1,8 @@
-"""The schemas of a schema registry, for decoding, and where a user gets them.
+"""A cache of a schema registry's schemas (`Schemas`), and the class that fills it (`SchemaSource`).
+The search for records uses the schemas to decode Avro and Protobuf.
 
-By default they are read from the topic in which Ottla, Confluent's registry and Karapace store
-them. A reader then needs no address of a registry, and sends no request to one.
+By default the schemas are read from the topic in which Ottla, Confluent's registry and Karapace
+store them. A reader then needs no address of a registry, and sends no request to one.
 """
 
 from __future__ import annotations
@@ -24,7 +25,9 @@ from ottla.tools.search.topic_log import TopicLog
 KEPT_BYTES_MAX: Final = 256 * 1024 * 1024
 COMPILED_MAX: Final = 100
 READ_SECONDS: Final = 3.0
-"""How long a request of the console or the HTTP API loads schemas. The next one continues."""
+"""How long a request of the console or the HTTP API loads schemas. The next request continues where
+this one stopped.
+"""
 
 _Texts = tuple[tuple[str, str], ...]
 Decode = Callable[[bytes], str]
@@ -40,7 +43,10 @@ class LibraryNeeded(FormatError):
 
 
 class _NotLoaded(FormatError):
-    """Compiling did not finish. The next attempt waits as long as this one took."""
+    """Compiling a schema did not finish.
+
+    It is retried after a pause that is as long as the failed attempt took.
+    """
 
     retry_at = 0.0
 
@@ -58,14 +64,21 @@ class Schemas:
     def _reset(self, log_id: bytes) -> None:
         self.changes += 1
         self.place = (log_id, 0)
-        """The log that is read, and the offset of its next record."""
+        """The read position: the id of the log that the schemas come from, and the offset of the
+        next record to read.
+        """
         self._size_bytes = 0
         self._state = RegistryState()
         self._keyless_state = RegistryState()
-        """Schemas in records without a valid key. No registry serves them, but they decode."""
+        """Schemas from records without a valid key.
+
+        A registry would ignore them, but they can still be used to decode records.
+        """
         self._compiled: dict[tuple[str, str, _Texts], Decode | FormatError] = {}
-        """The compiled schemas by kind, text and referenced texts. A version is no key, because it
-        can later mean another schema.
+        """The compiled schemas, keyed by kind, text and referenced texts.
+
+        The version is not used as the key, because the same version number can later refer to
+        another schema.
         """
         self._referenced: dict[Content, _Texts] = {}
         """The texts that each schema refers to. The cache is valid until the next change."""
@@ -87,9 +100,10 @@ class Schemas:
         records: Iterable[tuple[int, bytes | None, bytes | None]],
         next_offset: int,
     ) -> None:
-        """Replay the records that a log returned for the place `asked`.
+        """Apply records of the registry's topic to the cache.
 
-        If `log_id` names another log than before, all earlier schemas are dropped.
+        `asked` is the value that `place` had when the caller requested the records. If `log_id`
+        differs from the log that was read so far, all earlier schemas are dropped.
         """
         with self._lock:
             if asked[0] != self.place[0] or asked[1] > self.place[1]:
@@ -102,7 +116,7 @@ class Schemas:
             self.place = (log_id, max(next_offset, self.place[1]))
 
     def refresh(self, cluster: Cluster) -> bool:
-        """Read the new schemas from the topic. Return whether that was all of them.
+        """Read the new schemas from the topic. Return whether all of them fitted into the cache.
 
         Raises FormatError if the topic does not exist, or if this client may not read it.
         """
@@ -182,7 +196,8 @@ class Schemas:
         with self._lock:
             if log_id != self.place[0] or not offsets:
                 self._reset(log_id)
-        # The last record is always fetched, so that the broker checks this user's right.
+        # Fetch the last record even if it is cached. Users share this cache, and the fetch makes
+        # the broker check that this user may read the topic.
         start = max(offsets.start, min(self.place[1], offsets.stop - 1))
         for record in log.read(0, range(start, offsets.stop)):
             self.add(
@@ -210,7 +225,7 @@ class SchemaSource:
         self._cluster = cluster
 
     def refresh(self, schemas: Schemas) -> bool:
-        """Add the new schemas, and return whether that was all of them.
+        """Add the new schemas, and return whether all of them were loaded.
 
         Raises FormatError if there are none for this user, and OttlaError if they cannot be read at
         the moment.

@@ -1,4 +1,6 @@
-"""A key, value or header as people read it."""
+"""`Shown` is a record's key, value or header after decoding, ready for display in the console or a
+terminal.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,7 @@ class Shown:
     note: str | None = None
     """Why the bytes are not decoded, or what a number means."""
     version: Version | None = None
-    """The registry's schema that the bytes name."""
+    """The registry's schema whose id the bytes carry."""
 
     @property
     def size_bytes(self) -> int:
@@ -52,14 +54,17 @@ class Shown:
         return self.data.hex(" ") if self.kind == "hex" else self.source
 
     def line(self, characters_max: int) -> tuple[str, bool]:
-        """Return the start of `text`, and whether it is cut."""
+        """Return the start of `text`, and whether it was truncated."""
         if self.is_json:
             return _truncate(formatted(self.source, indent=False), characters_max)
         whole = self.data[: characters_max + 1].hex(" ") if self.kind == "hex" else self.source
         return _truncate([whole], characters_max)
 
     def indented(self, characters_max: int) -> tuple[str, bool]:
-        """Return the start of the content and whether it is cut, with JSON indented, hex dumped."""
+        """Return the start of the content, and whether it was truncated.
+
+        JSON is indented, and binary data becomes a hex dump.
+        """
         if self.is_json:
             return _truncate(formatted(self.source, indent=True), characters_max)
         return _truncate(

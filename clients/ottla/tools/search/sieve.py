@@ -1,9 +1,11 @@
-r"""Rules out bytes that cannot contain a matching record, without decoding them. Pure.
+r"""A fast pre-filter for the search for records: a `Sieve` rejects raw bytes that cannot contain a
+matching record, without decoding them. Bytes that are not rejected *pass*, and are then decoded and
+checked by the real filter. This module does no I/O.
 
 The bytes are those of one record, of a batch, or of many batches. All work on them happens in C.
 A sieve may pass too much, but it must never reject a record that the filter matches.
 
-A wanted text is cut into *words* wherever the shown text may differ from the bytes: at spaces, at
+A wanted text is cut into *words* wherever the decoded text may differ from the bytes: at spaces, at
 JSON's punctuation and at escapes. Bytes pass if every word may be in them. A word may be there
 
 - as UTF-8, in any case;
@@ -12,7 +14,8 @@ JSON's punctuation and at escapes. Bytes pass if every word may be in them. A wo
 - in one of Spring's numeric headers, if it looks like a number or a time.
 
 Bytes also pass if they contain the whole text as a big-endian integer, or as the bytes of its hex.
-A record that names a Protobuf schema always passes, since its bytes are shown in base64.
+A record that names a Protobuf schema always passes, since its `bytes` fields are decoded to base64,
+which does not occur in the raw bytes.
 """
 
 from __future__ import annotations
@@ -44,7 +47,11 @@ _EXPONENT: Final = re.compile(rb"e(?<=[0-9]e)[-+]?[0-9]+[\s,}\]]")
 
 
 def folded(text: str) -> str:
-    """Return `text` in lower case. Unlike `casefold`, this keeps ß, which limits the spellings."""
+    """Return `text` in lower case.
+
+    Unlike `casefold`, this does not turn ß into "ss", so the sieve has fewer spellings to search
+    for.
+    """
     return text.lower().replace("ς", "σ")
 
 
@@ -111,7 +118,9 @@ class Sieve:
             self.require(text)
 
     def alternatives(self, count: int) -> list[Sieve]:
-        """Return sieves without requirements. Bytes have to pass one of them too."""
+        """Return `count` new sieves for the branches of an "or". Bytes then pass this sieve only if
+        they also pass at least one of the new sieves.
+        """
         sieves = [copy.copy(self) for _ in range(count)]
         for sieve in sieves:
             sieve._texts, sieve._choices = [], []

@@ -1,4 +1,9 @@
-"""Reads the logs of one topic at any offset, as batches that are not decoded."""
+"""Reads the logs of one topic at any offset, as batches that are not decoded.
+
+The search for records uses this class instead of a consumer. Several methods accept `passes`, a
+fast test on raw bytes that returns False if they cannot contain a matching record (sieve.py). Data
+that does not pass is skipped without being decoded. The parameter `index` is a partition number.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +47,10 @@ from ottla.record.batch import (
 from ottla.record.compression import DECOMPRESSED_BYTES_MAX, TooLarge, decompress
 
 Batch: TypeAlias = memoryview
-"""A whole batch. An object with its fields would cost more than the search in a small batch."""
+"""The bytes of one whole batch.
+
+Parsing each header into an object would cost more than searching a small batch.
+"""
 Passes: TypeAlias = Callable[[bytes], bool]
 
 _READ_BYTES: Final = 512 * 1024
@@ -84,13 +92,16 @@ class TopicLog:
         self.isolation = isolation
         self.partitions = cluster.topic(topic, wait_ms=0).partitions
         self.held_back: dict[int, int] = {}
-        """By partition: how many offsets an open transaction kept out of the last `ranges`."""
+        """For each partition, how many offsets the latest call of `ranges` left out because a
+        transaction is open.
+        """
         self._cluster = cluster
 
     def ranges(self, indexes: Sequence[int]) -> dict[int, range]:
         """Return the offsets that can be read in each partition."""
         starts = self._look_up(indexes, OffsetSpec.EARLIEST)
-        # In this order, records that arrive meanwhile are not mistaken for an open transaction.
+        # Read the high watermarks before the last stable offsets. In the opposite order, records
+        # that arrive in between would look like an open transaction.
         ends = high_watermarks = self._look_up(
             indexes, OffsetSpec.LATEST, IsolationLevel.READ_UNCOMMITTED
         )
@@ -103,8 +114,9 @@ class TopicLog:
     def positions(self, position: Position, ranges: Mapping[int, range]) -> dict[int, int]:
         """Return the offset of `position` in each partition, limited to the log's start and end.
 
-        A partition that a cursor lacks is new, and is read from its start. A negative shift counts
-        from the end. Raises ConfigError if an offset beyond the logs looks like a time.
+        If `position` is a cursor that lacks a partition, that partition is new, and is read from
+        its start. A negative shift counts from the end. Raises ConfigError if an offset is beyond
+        the end of the logs and looks like a timestamp.
         """
         targets: Mapping[int, int | None]
         if position.cursor is not None:
@@ -123,7 +135,8 @@ class TopicLog:
             targets = self._look_up([*ranges], position.moment.timestamp_ms)
         else:
             targets = dict.fromkeys(ranges, 0 if position.kind == "earliest" else None)
-        # An open transaction ends the range early. A place behind it must not move back.
+        # An open transaction ends the range at the last stable offset. A position beyond that
+        # offset is still valid, so limit it to the high watermark instead.
         return {
             index: ranges[index].stop
             if offset is None
@@ -275,10 +288,12 @@ class TopicLog:
 def split_batches(
     data: memoryview, offsets: range, aborted: list[tuple[int, int]], passes: Passes | None = None
 ) -> Fetched:
-    """Cut a response into batches, without markers, aborted batches and those after `offsets`.
+    """Split the records of a fetch response into batches. Transaction markers, aborted batches and
+    batches after `offsets` are left out.
 
-    If no batch is compressed and the bytes do not pass, only the first and the last are returned,
-    for their timestamps. With one record in each batch, making the others costs most of a search.
+    If no batch is compressed and `passes` rejects the bytes, only the first and the last batch are
+    returned, because the caller needs their timestamps. If each batch has only one record, slicing
+    out the other batches would take most of the time of a search.
     """
     bounds, unpack = [0], _BATCH_PREFIX.unpack_from
     position, flags, last_start = 0, 0, len(data) - HEADER_SIZE
@@ -323,7 +338,11 @@ def _committed_batches(batches: list[Batch], aborted: list[tuple[int, int]]) -> 
 
 
 def narrow(numbers: range, passes: Callable[[range], bool], backwards: bool) -> Iterator[int]:
-    """Yield the numbers that pass alone. A range that does not pass is left out as a whole."""
+    """Yield each of `numbers` for which `passes` accepts the range of that number alone.
+
+    The range is split recursively into subranges. A subrange that `passes` rejects is skipped as a
+    whole.
+    """
     width = -(-len(numbers) // _SUBRANGE_COUNT) or 1
     starts = range(0, len(numbers), width)
     for start in reversed(starts) if backwards else starts:

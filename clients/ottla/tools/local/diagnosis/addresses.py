@@ -1,4 +1,9 @@
-"""Findings on the addresses that clients use, and on what the brokers there report. Pure."""
+"""The checks of `ottla doctor` on the addresses that clients connect to, and on whether the brokers
+there return the same metadata.
+
+Each check reads `ClusterFacts`, which were collected earlier, and yields a `Finding` (a problem
+with the steps that fix it) for each problem. This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -39,11 +44,11 @@ def check_addresses(facts: ClusterFacts) -> Iterator[Finding]:
         if address.error is None or address.address in stopped:
             continue
         if address.address in facts.fenced_brokers.values() and address.address not in alive:
-            continue  # see `fenced_brokers`
+            continue  # # `nodes.fenced_brokers` reports this broker
         if address.address in alive and facts.has_problem(*NOT_REGISTERED):
             continue
         if address.failure is DialFailure.ISOLATED:
-            continue  # it is among the reported problems
+            continue  # # the node reports this problem itself
         if address.failure is DialFailure.REFUSED_CLIENT:
             text = "name your user with --user, or the cluster with --cluster"
             step = manual_step(Action.CHANGE_CLIENTS, text)
@@ -82,7 +87,7 @@ def _unreachable_finding(
 
 
 def _bootstrap_address_steps(facts: ClusterFacts, address: str) -> list[Step]:
-    """Return the steps for an address of the user at which nothing responds."""
+    """Return the steps for a bootstrap address at which nothing responds."""
     if facts.problems:
         return [FIX_CAUSES_STEP]
     if any(other.error is None for other in facts.addresses):

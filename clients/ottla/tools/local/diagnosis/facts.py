@@ -1,4 +1,10 @@
-"""The facts that `ottla doctor` has observed about a cluster. Pure."""
+"""The facts that `ottla doctor` has observed about a cluster. Pure.
+
+health.py collects the facts, and doctor.py derives the problems from them. The *observer* is the
+command or the web console that collects them. A *local cluster* is one that `ottla up` runs on this
+machine, so that its processes can be inspected too. The *checklist* is the list of production
+requirements in checklist.py.
+"""
 
 from __future__ import annotations
 
@@ -76,11 +82,14 @@ class ClusterFacts:
     places: Mapping[int, BrokerPlace] = field(default_factory=dict)
     """The host and rack of each broker, by broker id."""
     has_archive: Mapping[int, bool] = field(default_factory=dict)
-    """Whether a broker has an archive, for each broker that has shown its ottla.archive.url."""
+    """Whether a broker has an archive (backup storage), for each broker whose ottla.archive.url
+    could be read.
+    """
     loads: Mapping[int, BrokerLoad] = field(default_factory=dict)
     """The load of each broker that has reported it, by broker id."""
     settings: Mapping[int, Mapping[str, str]] = field(default_factory=dict)
-    """The settings of each broker that has shown them. Unset values and secrets are empty."""
+    """The settings of each broker whose settings could be read. Unset values and secrets are empty.
+    """
     hosts: Mapping[int, HostReport] = field(default_factory=dict)
     topic_settings: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     """For each topic, only the settings that the checks need."""
@@ -89,7 +98,9 @@ class ClusterFacts:
     stalled_members: Sequence[Finding] = ()
     """The members of groups that do not fetch their partitions."""
     unread: Sequence[str] = ()
-    """What the checklist needs and the cluster has not shown, such as "broker 2"."""
+    """The parts of the cluster that the production checklist needs but that could not be read, such
+    as "broker 2".
+    """
     targets: Mapping[tuple[str, int], tuple[int, ...]] | None = None
     """The target replicas of each moving partition, or None if the cluster has not listed them."""
     throttled_brokers: Sequence[int | None] = ()
@@ -99,7 +110,9 @@ class ClusterFacts:
     fenced_brokers: Mapping[int, str] = field(default_factory=dict)
     """The address of each broker that is registered and fenced."""
     unseen: Sequence[UncheckedPart] = ()
-    """What the diagnosis needs and the cluster has not shown."""
+    """The parts of the cluster that the health checks need but that could not be read, each with
+    the reason.
+    """
     voters: Mapping[int, str] = field(default_factory=dict)
     """The directory id of each voter, by node id. An unknown directory id is empty."""
     eligible: Mapping[tuple[str, int], frozenset[int]] = field(default_factory=dict)
@@ -156,7 +169,10 @@ class ClusterFacts:
         return self.settings.get(broker_id, {}).get(DRAINED.name) == "true"
 
     def has_problem(self, *kinds: ProblemKind) -> bool:
-        """Return whether a node reports such a problem, so that no guess at its cause is needed."""
+        """Return whether any node reports a problem of one of these kinds.
+
+        A check then need not guess the cause of a symptom.
+        """
         return any(problem.kind == kind.value for problem in self.problems for kind in kinds)
 
     def kinds_reported_by(self, node_id: int) -> set[str]:

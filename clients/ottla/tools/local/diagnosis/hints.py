@@ -1,4 +1,9 @@
-"""Advice that does not count against the health of a cluster. Pure."""
+"""The *hints* of `ottla doctor`: advice that is shown although it does not make the cluster
+unhealthy.
+
+There are hints about overloaded brokers, leftover replication throttles, stalled consumers and a
+missing backup. A hint uses the class `Finding`, like a real problem. This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -21,16 +26,19 @@ from ottla.tools.local.findings import (
 
 _UTILIZATION_HIGH = 0.7
 _RUNNING_MIN = 0.1
-"""Below this share of running time, a broker has almost no load, however long it waits for a core.
+"""The smallest share of time that a broker must run on a CPU to count as busy.
+
+Below it, the broker has almost no load, however long it waits for a core.
 """
 _LAG_MS_HIGH = 10
 _THROTTLES_SHOWN_MAX = 10
 
 
 def urgent_hints(facts: ClusterFacts) -> Iterator[Finding]:
-    """Yield the hints that are shown even if there are findings.
+    """Yield the hints that are shown even if the cluster also has real problems.
 
-    A stalled member is only a hint, because it is its client's problem.
+    A group member that does not fetch its partitions is only a hint, because the fault is in the
+    client and not in the cluster.
     """
     yield from facts.stalled_members
     yield from load_hints(facts)
@@ -38,7 +46,7 @@ def urgent_hints(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _leftover_throttles(facts: ClusterFacts) -> Iterator[Finding]:
-    """Report throttles that no move uses. They are hints, since an operator may want them."""
+    """Report throttles that no reassignment uses. They are only hints, as they may be intended."""
     if facts.targets is None:
         return
     lists = {
@@ -47,7 +55,8 @@ def _leftover_throttles(facts: ClusterFacts) -> Iterator[Finding]:
     }
     in_use = {entry.topic for entry in entries_of(facts.targets, facts.topic_settings)}
     in_use |= {topic for topic, _ in facts.targets if "*" in lists.get(topic, ())}
-    # The rates also serve the moves of topics that this user cannot see.
+    # A broker's throttled rate applies to all reassignments. Report it only if no reassignment uses
+    # a throttle and this user can see all topics, because a hidden topic may need it.
     for broker_id in () if in_use or SOME_TOPICS in facts.unread else facts.throttled_brokers:
         if broker_id is None:
             yield _leftover_throttle_finding(

@@ -1,7 +1,12 @@
-"""Findings on nodes: those that are stopped, fenced or silent, and what they report. Pure.
+"""The checks of `ottla doctor` on nodes that are stopped, fenced or not responding, and on the
+problems that nodes report themselves. This module does no I/O.
 
-A step removes a broker or a voter only if nothing shows that the node runs, and if the cluster can
-do without it (rule 63).
+Each check yields `Finding` objects: a problem with the *steps* that fix it. The *observer* is the
+command or the console that collected the facts. A *local* node is one that `ottla up` runs on this
+machine.
+
+A step advises removing a broker or a voter only if there is no sign that the node runs, and if the
+cluster can do without it (safety rule 63).
 """
 
 from __future__ import annotations
@@ -66,7 +71,8 @@ def _start_local_node_step(facts: ClusterFacts, node: NodeFacts) -> Step:
 def reported_problems(facts: ClusterFacts) -> Iterator[Finding]:
     """Report the problems of the nodes. Equal problems of several nodes are one finding."""
     reporters: dict[ReportedProblem, dict[str, None]] = {}
-    # Without a controller, nobody fences a dead broker, and its followers suspect the network.
+    # Without an active controller, a dead broker is not fenced. Its followers then report it as
+    # unreachable and blame the network. That advice would mislead, so drop those reports.
     has_unfenced_dead = facts.active_controller_id is None and bool(facts.unreachable_brokers)
     for problem in facts.problems:
         if not (has_unfenced_dead and problem.kind == ProblemKind.BROKER_UNREACHABLE.value):
@@ -83,7 +89,11 @@ def reported_problems(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _with_corrected_remedy(facts: ClusterFacts, problem: ReportedProblem) -> ReportedProblem:
-    """Replace the remedy of a node that misses other nodes, if the observer knows their state."""
+    """Return the problem, with a better remedy if the observer has more information than the node.
+
+    A node that cannot reach other nodes cannot tell whether they are stopped or the network is
+    broken. The observer may know which is true.
+    """
     active_id = facts.active_controller_id
     if problem.kind == ProblemKind.NO_QUORUM.value and active_id is not None:
         text = f"controller {active_id} is active for other nodes: repair the network to it"
@@ -123,9 +133,10 @@ def fenced_brokers(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _lost_broker_steps(facts: ClusterFacts, broker_id: int) -> list[Step]:
-    """Return the alternative for a broker that does not return.
+    """Return the step to take if the broker is permanently lost, or no step if none is safe.
 
-    A voter's own finding describes its replacement, which needs more than an empty disk.
+    A broker that is also a voter gets no step to replace it here. Replacing a voter needs more than
+    an empty disk, so `silent_voters` describes it.
     """
     if facts.active_controller_id is None:
         return []
@@ -174,7 +185,10 @@ def silent_voters(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _lost_voter_steps(facts: ClusterFacts, node_id: int) -> list[Step]:
-    """Return the alternative for a voter that does not return, or none if it may still run."""
+    """Return the steps to take if the voter is permanently lost.
+
+    Returns no step if the voter may still run, or if no majority of the voters responds.
+    """
     is_unfenced = node_id in facts.members and node_id not in facts.fenced_brokers
     # A node that was asked with --http is known only by its address, so it may be this voter.
     may_be_reporting = any(
@@ -185,7 +199,8 @@ def _lost_voter_steps(facts: ClusterFacts, node_id: int) -> list[Step]:
     if is_unfenced or may_be_reporting or 2 * responding_count <= len(facts.voters):
         return []
     condition = "if it is gone for good"
-    # With the directory id, a late command cannot remove the voter's successor.
+    # Pass the directory id, so that the command cannot remove a replacement with the same node id
+    # if the user runs it late.
     directory = ("--directory-id", facts.voters[node_id]) if facts.voters.get(node_id) else ()
     remove = command_step(
         "run {}", "quorum", "remove-voter", node_id, *directory, node_ids=[node_id]
@@ -206,7 +221,7 @@ def _check_log_step(node_id: int) -> Step:
 
 
 def _check_network_steps(facts: ClusterFacts, node_id: int) -> list[Step]:
-    """Return the steps for a node that runs, and that the active controller does not hear."""
+    """Return the steps for a running node whose requests do not reach the active controller."""
     read_log = manual_step(
         Action.INVESTIGATE, f"read the log of node {node_id}", node_ids=[node_id]
     )

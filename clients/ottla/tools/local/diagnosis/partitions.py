@@ -1,4 +1,10 @@
-"""Findings on partitions that lack a leader or an in-sync replica. Pure."""
+"""The checks of `ottla doctor` on partitions that lack a leader or an in-sync replica. This module
+does no I/O.
+
+Each check yields `Finding` objects: a problem with the *steps* that fix it, which are its *remedy*.
+The *observer* is the command or the console that collected the facts. A *local* node is one that
+`ottla up` runs on this machine.
+"""
 
 from __future__ import annotations
 
@@ -26,11 +32,15 @@ from ottla.tools.local.findings import (
 UNCLEAN: Final = "unclean.leader.election.enable"
 _START_ACTIONS: Final = (Action.START_NODE, Action.REPLACE_NODE)
 _OPTIONS_MAX: Final = 20
-"""The most topics or partitions in one command. The next diagnosis names those that are left."""
+"""The most topics or partitions in one command. The next run of `ottla doctor` lists the remaining
+ones.
+"""
 
 
 def check_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
-    """Report partitions that lack a leader or an in-sync replica. Calls `pause` for each one."""
+    """Report partitions that lack a leader or an in-sync replica. `pause` is called once per
+    partition, so that the caller can let other work run.
+    """
     # Without a controller, the metadata keeps dead brokers as leaders and in the ISR. With one, a
     # broker that stays in the ISR is alive, even if the observer cannot reach it.
     dead = facts.unreachable_brokers if facts.active_controller_id is None else frozenset()
@@ -110,10 +120,12 @@ def _leaderless_findings(
 def _unclean_election_steps(
     facts: ClusterFacts, partitions: Sequence[PartitionState], stopped: set[int]
 ) -> list[Step]:
-    """Return the alternative of unclean elections, for the partitions that they give a leader.
+    """Return the last-resort steps that run unclean elections, for the partitions that would get a
+    leader from one.
 
-    A partition is left out if a broker that may have its records still runs, or is a local node
-    with its folder in place. With unclean elections enabled, the controller needs no command.
+    A partition is left out if a broker that may have its records still runs, or is a stopped local
+    node, whose data is still on this machine. It is also left out if unclean elections are enabled
+    for it, because the controller then needs no command.
     """
     if facts.active_controller_id is None:
         return []
@@ -171,7 +183,12 @@ def _stale_brokers(facts: ClusterFacts) -> set[int]:
 
 
 def postpone_unsafe_starts(facts: ClusterFacts, findings: Iterable[Finding]) -> Iterator[Finding]:
-    """Postpone each remedy that starts a broker which would lead without the latest records."""
+    """Yield the findings, with a step to wait in place of each remedy that would start a stale
+    broker.
+
+    A stale broker lacks the latest records of a partition without a leader. If it started first, it
+    would win an unclean election, and those records would be lost.
+    """
     stale = _stale_brokers(facts)
     wait = manual_step(
         Action.WAIT,

@@ -1,4 +1,9 @@
-"""Findings on partitions whose replicas share a machine or a rack. Pure."""
+"""The checks of `ottla doctor` on partitions that have several replicas on one machine or in one
+rack. This module does no I/O.
+
+Each check yields `Finding` objects: a problem with the steps that fix it. The checks call `pause`
+once per partition, so that the caller can let other work run.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +27,7 @@ _PLAN_FILE: Final = "plan.json"
 
 
 def reassignment_steps(text: str, *options: str | int) -> list[Step]:
-    """Return the steps that plan moves with these options, and apply them."""
+    """Return the two commands that write a reassignment plan with these options, and apply it."""
     return [
         command_step(text, "reassign", "plan", *options, "--out", _PLAN_FILE),
         command_step("run {}", "reassign", "apply", _PLAN_FILE),
@@ -66,7 +71,8 @@ def shared_racks(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Fin
     crowded = []
     for partition, replicas in _final_placements(facts, pause) if usable else ():
         used = [racks[replica] for replica in replicas if replica in racks]
-        # A stopped broker may be in a rack that seems unused.
+        # The rack of a stopped broker is unknown, so its replica may be in a rack that seems
+        # unused.
         stopped_count = sum(replica not in facts.places for replica in replicas)
         if len({*used}) < len(used) and len(usable - {*used}) > stopped_count:
             crowded.append(partition)
@@ -80,7 +86,10 @@ def shared_racks(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Fin
 
 
 def _defer_during_outage(facts: ClusterFacts, steps: list[Step]) -> list[Step]:
-    """Return `steps`, unless a node is missing: a plan would move the replicas off its broker."""
+    """Return `steps`, or during an outage only the advice to fix the other problems first.
+
+    A reassignment that is planned while a broker is down would move all replicas off that broker.
+    """
     is_whole = facts.active_controller_id is not None and not facts.fenced_brokers
     return steps if is_whole else [FIX_CAUSES_STEP]
 
