@@ -43,15 +43,17 @@ That plugin implements the hooks around each test.
 def pytest_addoption(parser: pytest.Parser) -> None:
     # In [tool.pytest], a setting of the type "string" rejects a number without quotes.
     version: Any = getattr(pytest, "version_tuple", ())
-    number: Any = str | int if version[:2] >= (9, 2) else "string"
-    parser.addini("ottla_brokers", "brokers of Ottla's clusters", type=number, default="3")
+    number_type: Any = str | int if version[:2] >= (9, 2) else "string"
+    parser.addini("ottla_brokers", "brokers of Ottla's clusters", type=number_type, default="3")
     parser.addini("ottla_secure", "whether Ottla's clusters are secure", type="bool", default=False)
     parser.addini("ottla_apply", "a file for 'ottla apply' that Ottla's clusters begin with")
     parser.addini("ottla_topics", "topics to create, as NAME or NAME:PARTITIONS", type="linelist")
     parser.addini("ottla_settings", "settings of the brokers, as NAME=VALUE", type="linelist")
     parser.addini("ottla_env", "variables to set, such as BROKERS={bootstrap}", type="linelist")
-    parser.addini("ottla_port", "a fixed port for the first broker", type=number, default="")
-    parser.addini("ottla_http_port", "the same for its schema registry", type=number, default="")
+    parser.addini("ottla_port", "a fixed port for the first broker", type=number_type, default="")
+    parser.addini(
+        "ottla_http_port", "the same for its schema registry", type=number_type, default=""
+    )
     parser.addini("ottla_shared", "one cluster for all xdist workers", type="bool", default=False)
     parser.addini("ottla_clean_up", "delete earlier tests' records", type="bool", default=True)
     parser.addini(
@@ -118,9 +120,9 @@ def _prepare_run(config: pytest.Config) -> None:
     A listing run registers `Listing` instead, and starts no cluster.
     """
     _check_spelling(config)
-    early = ("ottla_env", "ottla_port", "ottla_http_port", "ottla_shared")
+    early_start_settings = ("ottla_env", "ottla_port", "ottla_http_port", "ottla_shared")
     try:
-        is_needed = any(config.getini(name) for name in early)
+        is_needed = any(config.getini(name) for name in early_start_settings)
         only_lists = _is_listing_run(config)
     except (TypeError, ValueError) as error:
         raise pytest.UsageError(f"Ottla's settings: {error}") from None

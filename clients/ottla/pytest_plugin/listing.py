@@ -27,8 +27,8 @@ class Listing:
     """A plugin that is registered in place of `Clusters`."""
 
     def __init__(self, config: pytest.Config) -> None:
-        run = contextlib.ExitStack()
-        config.add_cleanup(run.close)
+        run_cleanup = contextlib.ExitStack()
+        config.add_cleanup(run_cleanup.close)
         try:
             templates = settings.variable_templates(config)
             if templates:
@@ -36,8 +36,8 @@ class Listing:
             (port,) = free_ports(1)
         except OttlaError as error:
             raise pytest.UsageError(str(error)) from None
-        run.enter_context(redirect_apps_nowhere(f"127.0.0.1:{port}"))
-        environment = run.enter_context(pytest.MonkeyPatch.context())
+        run_cleanup.enter_context(redirect_apps_nowhere(f"127.0.0.1:{port}"))
+        environment = run_cleanup.enter_context(pytest.MonkeyPatch.context())
         for name, template in templates.items():
             environment.setenv(name, settings.fill_in_unserved(template, port))
 

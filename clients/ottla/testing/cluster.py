@@ -314,11 +314,13 @@ class Cluster(Faults, Helpers):
         """
         deadline = monotonic() + 15.0
         while True:
-            known = next((p for p in self._partitions(topic) if p.index == partition), None)
-            if known is not None and known.leader_id is not None:
-                return known.leader_id
+            description = next((p for p in self._partitions(topic) if p.index == partition), None)
+            if description is not None and description.leader_id is not None:
+                return description.leader_id
             if monotonic() > deadline:
-                raise OttlaError(f"{topic}-{partition} has no leader: {known or 'it is unknown'}")
+                raise OttlaError(
+                    f"{topic}-{partition} has no leader: {description or 'it is unknown'}"
+                )
             sleep(_POLL_SECONDS)
 
     def controller(self) -> int:
@@ -333,11 +335,13 @@ class Cluster(Faults, Helpers):
         """Wait until every replica of a topic is in sync."""
         deadline = monotonic() + seconds_max
         while True:
-            behind = [p.index for p in self._partitions(topic) if set(p.isr) != set(p.replicas)]
-            if not behind:
+            under_replicated = [
+                p.index for p in self._partitions(topic) if set(p.isr) != set(p.replicas)
+            ]
+            if not under_replicated:
                 return
             if monotonic() > deadline:
-                raise OttlaError(f"partitions {behind} of {topic} are not in sync")
+                raise OttlaError(f"partitions {under_replicated} of {topic} are not in sync")
             sleep(_POLL_SECONDS)
 
     def fresh_topic(

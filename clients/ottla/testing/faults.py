@@ -272,12 +272,16 @@ class Faults:
 
     def _nodes_without_quorum(self) -> set[int]:
         voters = {voter.node_id for voter in self.__plan().voters}
-        reached = {node.node_id: set(voters) for node in self.__plan().nodes}
+        reachable_voters = {node.node_id: set(voters) for node in self.__plan().nodes}
         for fault in self.__faults_of_kind("partitions"):
             for first, second in itertools.product(*fault["sides"]):
-                reached[first].discard(second)
-                reached[second].discard(first)
-        return {node for node, reachable in reached.items() if 2 * len(reachable) <= len(voters)}
+                reachable_voters[first].discard(second)
+                reachable_voters[second].discard(first)
+        return {
+            node
+            for node, reachable in reachable_voters.items()
+            if 2 * len(reachable) <= len(voters)
+        }
 
 
 def api_named(api: str | ApiKey) -> ApiSpec:
@@ -298,10 +302,13 @@ def check_topic(api: ApiSpec, topic: object) -> None:
         return
     if not isinstance(topic, str) or not topic:
         raise ConfigError(f"topic must be the name of one topic, not {topic!r}")
-    named = {kind for kind, _ in paths(api.request_type, api.max_version)}
+    entity_types = {kind for kind, _ in paths(api.request_type, api.max_version)}
     # A ShareFetch request lists only the partitions that were added to or removed from its session,
     # so most requests do not contain the topic.
-    if api.key is ApiKey.SHARE_FETCH or not named & {EntityType.TOPIC_NAME, EntityType.TOPIC_ID}:
+    if api.key is ApiKey.SHARE_FETCH or not entity_types & {
+        EntityType.TOPIC_NAME,
+        EntityType.TOPIC_ID,
+    }:
         raise ConfigError(f"{api.name} requests cannot be chosen by topic; leave topic out")
 
 

@@ -118,14 +118,20 @@ class Cleaner:
                     yield warning
         if not written:
             return
-        idle = _idle_groups(access)
+        idle_groups = _idle_groups(access)
         names = {topic for topic, _ in written} - subscribed
-        renewed = _recreate_topics(access, began, names) if renews else set()
-        for group, finished in idle:
+        recreated_topics = _recreate_topics(access, began, names) if renews else set()
+        for group, finished in idle_groups:
             ends = {key: new.stop for key, new in written.items() if finished.get(key, -1) in new}
-            _set_offsets(access, group, ends | {key: 0 for key in finished if key[0] in renewed})
-        left = {key: new for key, new in written.items() if key[0] not in renewed}
-        _delete_records(access, {key: left[key] for key in left.keys() - unfinished})
+            _set_offsets(
+                access, group, ends | {key: 0 for key in finished if key[0] in recreated_topics}
+            )
+        remaining_ranges = {
+            key: new for key, new in written.items() if key[0] not in recreated_topics
+        }
+        _delete_records(
+            access, {key: remaining_ranges[key] for key in remaining_ranges.keys() - unfinished}
+        )
 
     def _wait_finished(
         self, access: HelperClient, group: GroupDescription, began: EndOffsetSnapshot
@@ -198,15 +204,23 @@ def _recreate_topics(
     names = set(topics).difference(*control.call_all("topics_in_use").values())
     if not names:
         return names
-    starts = access.list_offsets(dict.fromkeys(access.partitions(names), OffsetSpec.EARLIEST))
-    firsts = began.offsets(control)
-    names -= {key[0] for key, start in starts.items() if (start.offset or 0) < firsts.get(key, 0)}
+    log_start_offsets = access.list_offsets(
+        dict.fromkeys(access.partitions(names), OffsetSpec.EARLIEST)
+    )
+    test_start_offsets = began.offsets(control)
+    names -= {
+        key[0]
+        for key, start in log_start_offsets.items()
+        if (start.offset or 0) < test_start_offsets.get(key, 0)
+    }
     if not names:
         return names
     with blocking_other_clients(control):
-        renewed: list[str] = control.call(control.awake()[0], "renew_topics", names=sorted(names))
-        access.last_stable_offsets(access.partitions(renewed))  # waits for the leaders
-    return set(renewed)
+        recreated_topics: list[str] = control.call(
+            control.awake()[0], "renew_topics", names=sorted(names)
+        )
+        access.last_stable_offsets(access.partitions(recreated_topics))  # waits for the leaders
+    return set(recreated_topics)
 
 
 def _delete_records(access: HelperClient, written: Mapping[TopicPartition, range]) -> None:

@@ -82,9 +82,13 @@ def _describe_records(
 
 
 def _describe_emptied_topics(access: HelperClient, began: EndOffsetSnapshot) -> Iterator[str]:
-    firsts = {key: offset for key, offset in began.offsets(access.control).items() if offset}
-    starts = access.list_offsets(dict.fromkeys(firsts, OffsetSpec.EARLIEST))
-    topics = sorted({key[0] for key, start in starts.items() if start.offset == firsts[key]})
+    test_start_offsets = {
+        key: offset for key, offset in began.offsets(access.control).items() if offset
+    }
+    starts = access.list_offsets(dict.fromkeys(test_start_offsets, OffsetSpec.EARLIEST))
+    topics = sorted(
+        {key[0] for key, start in starts.items() if start.offset == test_start_offsets[key]}
+    )
     if topics:
         yield (
             f"Earlier tests left {', '.join(map(repr, topics[:TOPICS_MAX]))} empty, but not at "

@@ -58,9 +58,9 @@ def _loss_reasons(old: Settings, new: Settings) -> Iterator[str]:
     for name in ("retention.ms", "retention.bytes"):
         if _retention_limit(new, name) < _retention_limit(old, name):
             yield f"records beyond a retention of {setting_text(name, new[name])} are removed"
-    stamp = "message.timestamp.type"
+    timestamp_type = "message.timestamp.type"
     if (
-        old[stamp] != new[stamp] == "CreateTime"
+        old[timestamp_type] != new[timestamp_type] == "CreateTime"
         and _retention_limit(new, "retention.ms") < math.inf
     ):
         yield "new records age from their producer's timestamp, so they can be removed at once"

@@ -114,7 +114,7 @@ class _Planner:
             "settings", old.keys() - {*wanted.settings, "min.insync.replicas"}
         ):
             del new[key]
-        later = []
+        steps_after_defaults = []
         for name, topic in state.topics.items():
             overrides = wanted.topics.get(name, topic).settings
             start, end = Layers(topic.settings, old), Layers(overrides, new)
@@ -128,23 +128,25 @@ class _Planner:
             if self._is_safe(Layers(overrides, old), end, start):
                 self._add_steps(step)
             elif self._is_safe(Layers(topic.settings, new), end, start):
-                later.append(step)
+                steps_after_defaults.append(step)
             else:
                 self.plan.refusals.append(
                     f"topic '{name}' could lose records between its own change and that of the "
                     "cluster's defaults; first give it its own retention and cleanup.policy"
                 )
-        unknown = [f"topic '{name}', if undeleted" for name in sorted(state.undeletable_topics)]
+        unreadable_topics = [
+            f"topic '{name}', if undeleted" for name in sorted(state.undeletable_topics)
+        ]
         if not state.sees_all_topics:
-            unknown.append("topics that you may not see")
+            unreadable_topics.append("topics that you may not see")
         for overrides in _WORST_CASE_TOPIC_SETTINGS:
             if reason := loss(Layers(overrides, old), Layers(overrides, new), state.defaults):
-                for subject in unknown:
+                for subject in unreadable_topics:
                     self._add_risk(Consent.DATA_LOSS, f"{subject}: {reason}")
                 break
         if new != old:
             self._add_steps(steps.ChangeSettings(ConfigResource(ResourceKind.BROKER, ""), old, new))
-        self._add_steps(*later)
+        self._add_steps(*steps_after_defaults)
 
     def _is_safe(self, between: Layers, *ends: Layers) -> bool:
         """Return whether the intermediate settings `between` keep all records that at least one of

@@ -282,7 +282,7 @@ def _parse_schemas(nodes: Mapping[str, Node], folder: Path) -> dict[str, Subject
         used = {path: path for path in imports_of(subject.kind, subject.text)}
         used |= {reference.name: reference.subject for reference in subject.references}
         graph[name] = {full_name(target_name, name) for target_name in used.values()}
-    numbered = {
+    versioned_edges = {
         (full_name(reference.subject, name), name)
         for name, subject in subjects.items()
         for reference in subject.references
@@ -296,7 +296,7 @@ def _parse_schemas(nodes: Mapping[str, Node], folder: Path) -> dict[str, Subject
             cycle = error.args[1]
         # A reference with an explicit version may point to a schema that is already registered. It
         # then need not constrain the order, so remove such edges to break the cycle.
-        edges = numbered.intersection(itertools.pairwise(cycle))
+        edges = versioned_edges.intersection(itertools.pairwise(cycle))
         if not edges:
             raise nodes[cycle[0]].error(f"the references form a cycle: {', '.join(cycle)}")
         for target, name in edges:

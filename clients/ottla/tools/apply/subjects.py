@@ -86,13 +86,15 @@ def _compare_subject(
         ):
             return SubjectState(compatibility=level)
     body = _request_body(subject, references)
-    if latest and (same := _request_or_empty(registry, "POST", "subjects", name, body=body)):
-        return SubjectState(int(same["version"]), latest.version, level)
+    if latest and (registered := _request_or_empty(registry, "POST", "subjects", name, body=body)):
+        return SubjectState(int(registered["version"]), latest.version, level)
     path = ("compatibility", "subjects", name, "versions")
-    verdict = registry.object("POST", *path, body=body, verbose=True)
-    if verdict.get("is_compatible") or (latest and level != subject.compatibility):
+    compatibility_result = registry.object("POST", *path, body=body, verbose=True)
+    if compatibility_result.get("is_compatible") or (latest and level != subject.compatibility):
         return SubjectState(compatibility=level)
-    reasons = "; ".join(map(str, verdict.get("messages") or ["the schema is incompatible"]))
+    reasons = "; ".join(
+        map(str, compatibility_result.get("messages") or ["the schema is incompatible"])
+    )
     return SubjectState(compatibility=level, refusal=reasons)
 
 

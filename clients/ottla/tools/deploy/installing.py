@@ -168,7 +168,7 @@ def _run_preflight_checks(
             "uninstall'"
         )
     archive = archive_folder(settings)
-    running = installed.brokers if installed else 1
+    installed_broker_count = installed.brokers if installed else 1
     faults: dict[Check, Callable[[], str | None]] = {
         Check.HOST: lambda: preflight.host_fault(new.host),
         Check.AGE: lambda: preflight.age_fault(new, installed),
@@ -176,7 +176,7 @@ def _run_preflight_checks(
         Check.EDITS: lambda: _edits_fault(new, installed),
         Check.ARCHIVE: lambda: None if archive is None else preflight.archive_fault(archive, data),
         Check.MEMORY: lambda: preflight.memory_fault(settings, new.brokers, _memory_bytes()),
-        Check.PORTS: lambda: preflight.ports_fault(settings, running, new.brokers),
+        Check.PORTS: lambda: preflight.ports_fault(settings, installed_broker_count, new.brokers),
     }
     for check, find in faults.items():
         if check not in ignored and (fault := find()):
@@ -202,6 +202,7 @@ def _used_folders() -> list[Path]:
 
 
 def _edits_fault(new: Manifest, installed: Manifest | None) -> str | None:
+    """Return an error message if an installed file was edited on this machine, or else None."""
     for name, file in _install_paths(new.checksums).items():
         known = (new.checksums[name], installed.checksums.get(name) if installed else None)
         if file.exists() and checksum(file.read_bytes()) not in known:
@@ -230,14 +231,16 @@ def _start_checksum(folder: MachineFolder, drop_in: str) -> bytes:
 def _service_user() -> pwd.struct_passwd:
     with contextlib.suppress(KeyError):
         return pwd.getpwnam(USER)
-    number, group = [f"--uid={USER_ID}"], "--user-group"
+    uid_options, group_option = [f"--uid={USER_ID}"], "--user-group"
     with contextlib.suppress(KeyError):
         pwd.getpwuid(USER_ID)
-        number = []
+        uid_options = []
     with contextlib.suppress(KeyError):
-        group = f"--gid={grp.getgrnam(USER).gr_gid}"
+        group_option = f"--gid={grp.getgrnam(USER).gr_gid}"
     home = (f"--home-dir={DATA_FOLDER}", "--no-create-home")
-    service.run("useradd", "--system", *number, group, *home, "--shell=/usr/sbin/nologin", USER)
+    service.run(
+        "useradd", "--system", *uid_options, group_option, *home, "--shell=/usr/sbin/nologin", USER
+    )
     return pwd.getpwnam(USER)
 
 
@@ -332,16 +335,18 @@ def _wait_until_ok_to_stop(
     After an interrupted installation, the installed files can list brokers that have never started.
     Apart from the first broker, only brokers that accept connections are therefore asked.
     """
-    running = folder.settings
+    running_settings = folder.settings
     with contextlib.suppress(OSError, ValueError):
-        running |= parse_toml((CONFIG_FOLDER / NODE_SETTINGS).read_text("utf-8"))
+        running_settings |= parse_toml((CONFIG_FOLDER / NODE_SETTINGS).read_text("utf-8"))
     installed_brokers = installed.brokers if installed else 1
-    further = [
+    further_broker_numbers = [
         number
         for number in range(1, max(folder.manifest.brokers, installed_brokers))
-        if service.accepts_connections(service.health_address(running, number))
+        if service.accepts_connections(service.health_address(running_settings, number))
     ]
-    if reasons := service.wait_for("ok-to-stop", running, seconds, report, [0, *further]):
+    if reasons := service.wait_for(
+        "ok-to-stop", running_settings, seconds, report, [0, *further_broker_numbers]
+    ):
         reason = (
             f"nothing was installed, since the node needs a restart and may not stop: {reasons}"
         )

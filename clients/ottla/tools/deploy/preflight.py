@@ -166,10 +166,12 @@ def ports_fault(settings: Settings, running: int, brokers: int) -> str | None:
 def data_fault(folders: Sequence[Path], manifest: Manifest) -> str | None:
     """Check that each data folder is empty or belongs to this node."""
     for folder in filter(Path.exists, folders):
-        marks = [folder / name for name in _OWNER_FILES if (folder / name).is_file()]
+        owner_files = [folder / name for name in _OWNER_FILES if (folder / name).is_file()]
         owner_id = _broker_id_of_subfolder(folder, folders) or manifest.node_id
-        for mark in marks:
-            fields = dict(re.findall(r"^([\w.]+)=(.*)$", mark.read_text("latin-1"), re.MULTILINE))
+        for owner_file in owner_files:
+            fields = dict(
+                re.findall(r"^([\w.]+)=(.*)$", owner_file.read_text("latin-1"), re.MULTILINE)
+            )
             cluster_id, node_id = fields.get("cluster.id", "?"), fields.get("node.id", "?")
             if (cluster_id, node_id) != (manifest.cluster_id, str(owner_id)):
                 return (
@@ -177,7 +179,11 @@ def data_fault(folders: Sequence[Path], manifest: Manifest) -> str | None:
                     f"folder is for node {owner_id} of cluster {manifest.cluster_id}; "
                     "install the right folder, or move the data away"
                 )
-        if not marks and not _is_owned_by_service(folder) and not is_empty(folder, but=folders):
+        if (
+            not owner_files
+            and not _is_owned_by_service(folder)
+            and not is_empty(folder, but=folders)
+        ):
             return f"{folder} has files of another program; move them, or choose another folder"
     return None
 
@@ -201,6 +207,7 @@ def archive_fault(archive: Path, data: Iterable[Path]) -> str | None:
 
 
 def server_fault() -> str | None:
+    """Check that ottla-server is installed where a service can import it."""
     if server_folder() is None:
         return f"the package ottla-server is missing; install it with: {install_command('server')}"
     probe = [sys.executable, "-I", "-c", "from ottla_server import main"]
@@ -227,6 +234,7 @@ def program_folders() -> list[Path]:
 
 
 def program_fault(folders: Iterable[Path]) -> str | None:
+    """Check that the service's user can enter the folders in which Ottla is installed."""
     for folder in folders:
         for path in [folder] if is_hidden(folder) else [folder, *folder.parents]:
             if not path.stat().st_mode & stat.S_IXOTH:

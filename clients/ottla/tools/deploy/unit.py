@@ -15,6 +15,7 @@ from ottla.tools.deploy.plan import CONFIG_FOLDER, Settings, data_folders, writt
 
 UNIT: Final = "ottla.service"
 USER: Final = "ottla"
+"""The system user that runs the service."""
 MEMORY_PERCENT: Final = 90
 """If a machine runs several brokers, they divide this percentage of its memory among them. Without
 a limit, each broker would count on all of the memory.

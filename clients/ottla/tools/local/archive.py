@@ -43,8 +43,10 @@ def change_archive(old: str, new: str, cluster_id: str) -> None:
     If the cluster has never written to the archive `old`, `new` is created. Otherwise `new` must be
     a copy of `old`. Raises ConfigError if `new` is a folder that contains no archive.
     """
-    members = [] if _is_url(old) else [path.name for path in Path(old, "clusters").glob("*")]
-    if not old or (members and cluster_id not in members):
+    archived_cluster_ids = (
+        [] if _is_url(old) else [path.name for path in Path(old, "clusters").glob("*")]
+    )
+    if not old or (archived_cluster_ids and cluster_id not in archived_cluster_ids):
         create_archive(new)
     elif new and not _is_url(new) and not Path(new, "clusters").is_dir():
         raise ConfigError(

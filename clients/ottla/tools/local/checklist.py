@@ -115,11 +115,11 @@ def _check_machines(facts: ClusterFacts) -> Iterator[Finding]:
                 Action.CHANGE_SETTINGS, "run three or five controllers on separate machines"
             ),
         )
-    if others := [i for i, host in facts.hosts.items() if host.platform != "linux"]:
+    if non_linux_brokers := [i for i, host in facts.hosts.items() if host.platform != "linux"]:
         yield Finding.with_steps(
             FindingKind.NOT_LINUX,
-            f"the system of {_brokers_text(others)} is not Linux",
-            manual_step(Action.REPAIR_HOST, "use Linux in production", node_ids=others),
+            f"the system of {_brokers_text(non_linux_brokers)} is not Linux",
+            manual_step(Action.REPAIR_HOST, "use Linux in production", node_ids=non_linux_brokers),
         )
 
 
@@ -169,10 +169,14 @@ def _check_min_isr(facts: ClusterFacts) -> Iterator[Finding]:
     }:
         # Skip topics with fewer than three replicas in sync. With min.insync.replicas=2, the next
         # restart of a broker would block their writes.
-        weak = {partition.topic for partition in known if len(partition.isr) < _REPLICAS_MIN}
+        topics_with_small_isr = {
+            partition.topic for partition in known if len(partition.isr) < _REPLICAS_MIN
+        }
         problem = "min.insync.replicas=1, so an acknowledged record may be on only one disk"
         wait = manual_step(Action.WAIT, "raise it once each partition has three in-sync replicas")
-        steps = _topic_config_steps(dict.fromkeys(names - weak, f"{_MIN_ISR}=2")) or [wait]
+        steps = _topic_config_steps(
+            dict.fromkeys(names - topics_with_small_isr, f"{_MIN_ISR}=2")
+        ) or [wait]
         yield Finding.with_steps(
             FindingKind.UNSAFE_MIN_ISR, f"{_topics_text(names)} with {problem}", *steps
         )

@@ -30,10 +30,13 @@ from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.metadata_response import MetadataResponse
 
 SECONDS_MAX: Final = 3.0
+"""The time-out of a request for a broker's isolation status."""
 
 
 @dataclass(frozen=True, slots=True)
 class Isolation:
+    """What an isolated broker reports: its problem, and the other brokers that it knows."""
+
     problem: ReportedProblem
     others: Sequence[BrokerDescription]
     """The brokers to which the isolated broker sends its clients."""

@@ -31,6 +31,7 @@ BROKERS_MAX = 99
 INTERNAL_PORT_DISTANCE = 10_000
 RAFT_PORT_DISTANCE = 20_000
 HTTP_PORT_DISTANCE = 1_000
+"""Each `*_PORT_DISTANCE` is added to a node's client port to derive another of its ports."""
 EPHEMERAL_PORT_MIN = 32_768
 """The first port that Linux assigns to outgoing connections. macOS begins higher."""
 _PORT_CYCLE = 25_000

@@ -31,6 +31,7 @@ from ottla.protocol.messages.describe_configs_request import (
 from ottla.protocol.messages.describe_configs_response import DescribeConfigsResponse
 
 ANSWER_SECONDS_MAX = 5.0
+"""How long to wait for a node's response."""
 _BYTES_MAX = 1 << 20
 _NO_RESPONSE = "it does not answer"
 
@@ -116,7 +117,7 @@ def why_broker_not_ready(
             members = {
                 broker.broker_id for broker in admin.describe_cluster().brokers if not broker.fenced
             }
-            behind = [
+            lag_reasons = [
                 f"the replica of {topic.name}-{partition.index} is not in its ISR"
                 for topic in with_known_moves(admin, admin.list_topics(internal=True))
                 for partition in topic.partitions
@@ -124,4 +125,4 @@ def why_broker_not_ready(
             ]
     except OttlaError:
         return [_NO_RESPONSE]
-    return behind if broker_id in members else ["the broker is fenced"]
+    return lag_reasons if broker_id in members else ["the broker is fenced"]

@@ -107,6 +107,8 @@ class Not(Condition):
 
 @dataclass(frozen=True)
 class Joined(Condition):
+    """Several conditions that are combined with `and` or with `or`."""
+
     word: Literal["and", "or"]
     conditions: Sequence[Condition]
 
@@ -135,6 +137,8 @@ class Joined(Condition):
 
 @dataclass(frozen=True)
 class Field(Condition):
+    """Compares the values at a JSON path inside the record's value."""
+
     steps: tuple[Step, ...]
     comparison: Comparison
 

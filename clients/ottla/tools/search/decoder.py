@@ -213,11 +213,11 @@ class Decoder:
             note = _size_note(data) or "the value names a JSON Schema, but is not JSON"
         elif version is None and (not has_prefix or _is_likely_id(framed.schema)):
             note = reason = lookup if isinstance(lookup, str) else self._why_unknown(framed.schema)
-        is_long = has_prefix and len(data) == 8 and data[1] == 0  # LongSerializer
-        is_long = is_long and not self._is_topic_schema(framed.schema, is_key)
-        if reason and (is_lacking or not is_long) and self.warning is None:
+        is_int64 = has_prefix and len(data) == 8 and data[1] == 0  # LongSerializer
+        is_int64 = is_int64 and not self._is_topic_schema(framed.schema, is_key)
+        if reason and (is_lacking or not is_int64) and self.warning is None:
             self.warning = f"some records are not decoded, so a search can miss them: {reason}"
-        if is_long:
+        if is_int64:
             return _decode_number(data, reason if is_lacking else None)
         note = note or reason
         is_prefix = has_prefix and (version is not None or data[0] == 0)

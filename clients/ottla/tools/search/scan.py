@@ -97,11 +97,11 @@ class Scan:
         self._log = log
         self._filter = wanted or None
         self._backwards = newest_first
-        likely = wanted.key_partitions(len(log.partitions)) if wanted else set()
+        key_partitions = wanted.key_partitions(len(log.partitions)) if wanted else set()
         timestamp = math.inf if newest_first else -math.inf
         window_bytes = WINDOW_BYTES_MIN * (4 if wanted else 1)
         self._partitions = [
-            _PartitionScan(index, offsets, index in likely, timestamp, window_bytes)
+            _PartitionScan(index, offsets, index in key_partitions, timestamp, window_bytes)
             for index, offsets in ranges.items()
         ]
         self._total = self.left
@@ -294,8 +294,8 @@ class Scan:
             first = size_bytes = 0
             payloads: list[Buffer] = []
             for end, batch in enumerate(run, 1):
-                is_packed = batch[_CODEC_POSITION] & COMPRESSION_MASK
-                payloads.append(self._log.unpack(batch) if is_packed else batch[HEADER_SIZE:])
+                is_compressed = batch[_CODEC_POSITION] & COMPRESSION_MASK
+                payloads.append(self._log.unpack(batch) if is_compressed else batch[HEADER_SIZE:])
                 size_bytes += len(payloads[-1])
                 if size_bytes >= bytes_max or end == len(run):
                     yield run[first:end], payloads

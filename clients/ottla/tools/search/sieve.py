@@ -32,6 +32,7 @@ from ottla.schemas.state import Version
 from ottla.tools.search.json_text import parse, unescaped
 
 Test = Callable[[bytes], object]
+"""A search in raw bytes. Its result is truthy if it has found something."""
 
 WORD_CHARACTERS_MAX: Final = 24
 WORDS_MAX: Final = 8
@@ -171,14 +172,16 @@ class Sieve:
 
 def _word_finder(word: str) -> Test:
     spellings = [_spellings(character) for character in word]
-    any_way = re.compile(b"".join(map(_alternation_pattern, spellings))).search
+    find_any_spelling = re.compile(b"".join(map(_alternation_pattern, spellings))).search
     if not word.isascii():
-        return any_way
+        return find_any_spelling
     # A regular expression is ten times slower than a literal, and few producers escape ASCII.
     literal = word.lower().encode()
     escapes = {spelling for ways in spellings for spelling in ways if len(spelling) > 1}
     has_escape = re.compile(_alternation_pattern(escapes)).search
-    return lambda data: literal in data or (b"\\" in data and has_escape(data) and any_way(data))
+    return lambda data: (
+        literal in data or (b"\\" in data and has_escape(data) and find_any_spelling(data))
+    )
 
 
 def _spellings(character: str) -> set[bytes]:

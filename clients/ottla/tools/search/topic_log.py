@@ -107,8 +107,10 @@ class TopicLog:
         )
         if self.isolation is IsolationLevel.READ_COMMITTED:
             ends = self._look_up(indexes, OffsetSpec.LATEST)
-        behind = {index: (high_watermarks[index] or 0) - (ends[index] or 0) for index in indexes}
-        self.held_back = {index: count for index, count in behind.items() if count > 0}
+        unstable_counts = {
+            index: (high_watermarks[index] or 0) - (ends[index] or 0) for index in indexes
+        }
+        self.held_back = {index: count for index, count in unstable_counts.items() if count > 0}
         return {index: range(starts[index] or 0, ends[index] or 0) for index in indexes}
 
     def positions(self, position: Position, ranges: Mapping[int, range]) -> dict[int, int]:

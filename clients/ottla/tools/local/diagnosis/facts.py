@@ -176,6 +176,7 @@ class ClusterFacts:
         return any(problem.kind == kind.value for problem in self.problems for kind in kinds)
 
     def kinds_reported_by(self, node_id: int) -> set[str]:
+        """Return the kinds of the problems that this node reports about itself."""
         return {problem.kind for problem in self.problems if problem.node == f"node {node_id}"}
 
     def has_responded(self, node_id: int) -> bool:

@@ -44,7 +44,7 @@ def check_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator
     # Without a controller, the metadata keeps dead brokers as leaders and in the ISR. With one, a
     # broker that stays in the ISR is alive, even if the observer cannot reach it.
     dead = facts.unreachable_brokers if facts.active_controller_id is None else frozenset()
-    offline, stuck, under_min, behind = [], [], [], []
+    offline, stuck, under_min, with_lagging_replica = [], [], [], []
     for partition in facts.partitions:
         if partition.leader_id is None or partition.leader_id in dead:
             offline.append(partition)
@@ -53,7 +53,7 @@ def check_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator
         elif len(partition.isr) < required_in_sync(partition, partition.min_insync_replicas):
             under_min.append(partition)
         elif lagging_replicas(partition):
-            behind.append(partition)
+            with_lagging_replica.append(partition)
         pause()
     yield from _leaderless_findings(facts, offline)
     if stuck:
@@ -70,11 +70,11 @@ def check_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator
             "so writes with acks=all are refused",
             *_lagging_replica_steps(facts, under_min),
         )
-    if behind:
+    if with_lagging_replica:
         yield Finding.with_steps(
             FindingKind.REPLICA_LAGS,
-            f"{named_partitions(behind)} with a replica that is not in sync",
-            *_lagging_replica_steps(facts, behind),
+            f"{named_partitions(with_lagging_replica)} with a replica that is not in sync",
+            *_lagging_replica_steps(facts, with_lagging_replica),
         )
 
 
@@ -172,14 +172,14 @@ def _stale_brokers(facts: ClusterFacts) -> set[int]:
     if facts.active_controller_id is None:
         return set()
     leaderless = [partition for partition in facts.partitions if partition.leader_id is None]
-    exposed = {
+    election_candidates = {
         replica
         for partition in leaderless
         if _allows_unclean(facts, partition)
         and _stopped_brokers(facts, facts.brokers_with_records([partition]))
         for replica in partition.replicas
     }
-    return _stopped_brokers(facts, exposed - facts.brokers_with_records(leaderless))
+    return _stopped_brokers(facts, election_candidates - facts.brokers_with_records(leaderless))
 
 
 def postpone_unsafe_starts(facts: ClusterFacts, findings: Iterable[Finding]) -> Iterator[Finding]:

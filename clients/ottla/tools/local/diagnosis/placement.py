@@ -90,8 +90,8 @@ def _defer_during_outage(facts: ClusterFacts, steps: list[Step]) -> list[Step]:
 
     A reassignment that is planned while a broker is down would move all replicas off that broker.
     """
-    is_whole = facts.active_controller_id is not None and not facts.fenced_brokers
-    return steps if is_whole else [FIX_CAUSES_STEP]
+    has_no_outage = facts.active_controller_id is not None and not facts.fenced_brokers
+    return steps if has_no_outage else [FIX_CAUSES_STEP]
 
 
 def _final_placements(
