@@ -28,7 +28,7 @@ from broker.node.log_thread import logging_in_thread
 from broker.node.machine import check_no_broker_is_left_out, derive_broker_settings
 from broker.node.output import log_grpc_output, log_uncaught_exceptions, seems_to_want_json
 from broker.node.reloading import reload_settings, watch_sighup
-from broker.node.systemd import Notify, ServiceState, service_manager_notifier
+from broker.node.systemd import Notify, ServiceManagerReporter, service_manager_notifier
 from broker.server.settings import NodeSettings
 from broker.server.settings.addresses import loopback_name_warnings
 from broker.server.settings.check import validate
@@ -446,7 +446,7 @@ def _run(
     if settings.process_log.is_json_output:
         log_grpc_output()
     log_handler = logging.getLogger().handlers[0]
-    service = ServiceState(notify or (lambda _: True), time.monotonic())
+    service = ServiceManagerReporter(notify or (lambda _: True), time.monotonic())
     new_node = partial(Node, initialize=initialize, join=join, first_users=first_users)
     first = new_node(settings)
 
@@ -514,7 +514,9 @@ def _run(
     _call_later_in_thread(EXIT_SECONDS_MAX, partial(os._exit, 0))
 
 
-def _on_stop_signal(stop: asyncio.Event, settings: NodeSettings, service: ServiceState) -> None:
+def _on_stop_signal(
+    stop: asyncio.Event, settings: NodeSettings, service: ServiceManagerReporter
+) -> None:
     if not stop.is_set():
         seconds_max = settings.control.shutdown_ms_max / 1000 + STOP_SECONDS_MAX
         service.stop(seconds_max + EXIT_SECONDS_MAX)

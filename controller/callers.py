@@ -43,9 +43,9 @@ COMMANDS_ABOUT_SENDER: Final = frozenset(
     }
 )
 """Commands that a broker sends about itself. Their `broker_id` is the sender."""
-WARN_SECONDS: Final = 60
+WARNING_INTERVAL_SECONDS: Final = 60
 WARNINGS_MAX: Final = 16
-"""The most distinct warnings that are logged within WARN_SECONDS."""
+"""The most distinct warnings that are logged within WARNING_INTERVAL_SECONDS."""
 
 
 class Caller(Protocol):
@@ -63,7 +63,7 @@ class PlaintextCaller:
         return None
 
 
-def names_a_node(names: Collection[str]) -> bool:
+def has_node_name(names: Collection[str]) -> bool:
     return any(map(_NODE_NAME.fullmatch, names))
 
 
@@ -109,7 +109,7 @@ def check_session(broker_id: int, caller: Caller) -> None:
 class RefusalLog:
     """Logs why callers are refused. Any thread may use it.
 
-    Each fault is logged at most once in WARN_SECONDS, so that unknown callers can fill neither the
+    Each fault is logged at most once in WARNING_INTERVAL_SECONDS, so that unknown callers can fill neither the
     log nor the memory.
     """
 
@@ -131,7 +131,7 @@ class RefusalLog:
             recent = {
                 warned_fault: at
                 for warned_fault, at in self._warned.items()
-                if now - at < WARN_SECONDS
+                if now - at < WARNING_INTERVAL_SECONDS
             }
             silent = fault in recent or len(recent) >= WARNINGS_MAX
             self._warned = recent if silent else recent | {fault: now}

@@ -19,9 +19,9 @@ from controller import distance
 CONNECT_MS_MAX: Final = 3_000
 """Limit for one attempt to connect. With a round trip of 300 ms and TLS, an attempt takes 1.2 s."""
 KEEPALIVE_MS: Final = 500
-PING_MS_MAX: Final = 1_000
-"""A silent connection is closed at most KEEPALIVE_MS + PING_MS_MAX after its last byte."""
-SERVER_PING_MS_MAX: Final = distance.SILENCE_MS_MAX
+PING_TIMEOUT_MS: Final = 1_000
+"""A silent connection is closed at most KEEPALIVE_MS + PING_TIMEOUT_MS after its last byte."""
+SERVER_PING_TIMEOUT_MS: Final = distance.SILENCE_MS_MAX
 """How long a server waits for the response to a ping. It is the longest time-out, because a server
 sets it before it knows the distance of its callers. Callers reconnect by themselves.
 """
@@ -35,9 +35,9 @@ VOTER_CONNECTIONS_MAX: Final = 256
 """The most connections that the Raft listener accepts. Each other voter needs one, and sometimes
 two.
 """
-CALL_SECONDS_MAX: Final = 15.0
+RETIRED_CHANNEL_GRACE_SECONDS: Final = 15.0
 """How long a call with one request and one response may take on a channel that was replaced."""
-PADDING: Final = bytes(9 * 1024)
+MTU_PROBE_PADDING: Final = bytes(9 * 1024)
 """Fills the response that precedes a session or a replication stream. The padding is larger than a
 jumbo frame, and fits into TCP's initial window. A path that loses only large packets (an MTU black
 hole) therefore fails like a closed port. Otherwise each new connection would work until it carries
@@ -50,14 +50,14 @@ brokers, and resigns in favor of another controller. Without the padding, each s
 only when it carries a large change, and the brokers would be fenced one by one.
 """
 
-_PING_TIMEOUTS: Final = ("grpc.http2.ping_timeout_ms", "grpc.keepalive_timeout_ms")
-_BOTH_ENDS: Final = (
+_PING_TIMEOUT_OPTION_NAMES: Final = ("grpc.http2.ping_timeout_ms", "grpc.keepalive_timeout_ms")
+_COMMON_OPTIONS: Final = (
     # A connection with an open call sends a ping if it has received nothing for this time.
     ("grpc.keepalive_time_ms", KEEPALIVE_MS),
     # If a ping gets no response for this time, the connection is closed. The default is a minute,
     # and the time-out that the documentation names, keepalive_timeout_ms, has no effect: its timer
     # is never started.
-    *((name, PING_MS_MAX) for name in _PING_TIMEOUTS),
+    *((name, PING_TIMEOUT_MS) for name in _PING_TIMEOUT_OPTION_NAMES),
     # Pings continue while there is nothing else to send. By default they stop after two.
     ("grpc.http2.max_pings_without_data", 0),
     # No pings that measure the bandwidth. Their responses wait behind bulk data, so a slow
@@ -70,7 +70,7 @@ _BOTH_ENDS: Final = (
 )
 
 CHANNEL_OPTIONS: Final = (
-    *_BOTH_ENDS,
+    *_COMMON_OPTIONS,
     # Proxies are for the internet, not for other nodes: http_proxy, https_proxy and grpc_proxy, and
     # GRPC_ADDRESS_HTTP_PROXY, which the first option does not turn off.
     ("grpc.enable_http_proxy", 0),
@@ -90,8 +90,8 @@ CHANNEL_OPTIONS: Final = (
 
 SERVER_OPTIONS: Final = (
     *(
-        (name, SERVER_PING_MS_MAX if name in _PING_TIMEOUTS else value)
-        for name, value in _BOTH_ENDS
+        (name, SERVER_PING_TIMEOUT_MS if name in _PING_TIMEOUT_OPTION_NAMES else value)
+        for name, value in _COMMON_OPTIONS
     ),
     # Never close a connection with "too_many_pings", which servers do after too many pings.
     ("grpc.http2.max_ping_strikes", 0),
@@ -105,18 +105,21 @@ SERVER_OPTIONS: Final = (
 responds to pings without counting them."""
 
 
-def channel_options(ping_ms_max: int = PING_MS_MAX) -> list[tuple[str, object]]:
+def channel_options(ping_ms_max: int = PING_TIMEOUT_MS) -> list[tuple[str, object]]:
     """Return the options of a new channel.
 
     The options of an open channel cannot be changed. So if any other node is far away
     (distance.py), the channel gets the longest ping time-out from the start.
     """
     ping_ms = max(ping_ms_max, distance.SILENCE_MS_MAX if distance.has_distant_peer() else 0)
-    return [(name, ping_ms if name in _PING_TIMEOUTS else value) for name, value in CHANNEL_OPTIONS]
+    return [
+        (name, ping_ms if name in _PING_TIMEOUT_OPTION_NAMES else value)
+        for name, value in CHANNEL_OPTIONS
+    ]
 
 
 def open_channel(
-    address: str, credentials: grpc.ChannelCredentials | None, ping_ms_max: int = PING_MS_MAX
+    address: str, credentials: grpc.ChannelCredentials | None, ping_ms_max: int = PING_TIMEOUT_MS
 ) -> grpc.aio.Channel:
     """Open a channel to host:port. Without credentials, the channel uses plaintext."""
     options = channel_options(ping_ms_max)
@@ -146,5 +149,5 @@ class RetiredChannels:
 
 
 async def _close_later(channel: grpc.aio.Channel) -> None:
-    await asyncio.sleep(CALL_SECONDS_MAX)
+    await asyncio.sleep(RETIRED_CHANNEL_GRACE_SECONDS)
     await channel.close()

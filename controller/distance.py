@@ -3,7 +3,7 @@
 A saturated link drops packets, including heartbeats. TCP retransmits a packet after about two round
 trips, and doubles that time after each further loss. A connection over a long or saturated link is
 therefore sometimes silent for seconds, although both ends are healthy. The adaptive time-outs of
-`UsualDelay` (timeouts.py) cannot learn this, because the first such silence already exceeds the
+`PeerDelayEstimator` (timeouts.py) cannot learn this, because the first such silence already exceeds the
 time-out.
 
 So a peer is treated as failed only after it has been silent for at least `silence_ms_min()`. The

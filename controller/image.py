@@ -27,7 +27,7 @@ from controller.metadata.state import (
     PartitionsChanged,
     Record,
 )
-from controller.state_machine import EVENTS_PER_TURN, Applied, Event, Restored
+from controller.state_machine import EVENTS_PER_LOOP_ITERATION, Applied, Event, Restored
 from storage.process.slicing import Steps
 
 HISTORY_BYTES_MAX: Final = 4 << 20
@@ -150,7 +150,7 @@ class MetadataImage:
             self._apply_queued_events()
 
     def _apply_queued_events(self) -> None:
-        for _ in range(EVENTS_PER_TURN):
+        for _ in range(EVENTS_PER_LOOP_ITERATION):
             if next(self._events[0], "done") is None:
                 break
             self._events.popleft()

@@ -29,9 +29,9 @@ from controller.active.expiry import purge_expired_topics, remove_expired_tokens
 from controller.active.fencing import RefusalProbe, ResponseProbe, make_refusal_probe, responds
 from controller.active.registrations import (
     RefusedRegistrations,
-    check_data_is_known,
     check_id_is_free,
     check_level,
+    check_logs_match_metadata,
     check_no_metadata_lost,
 )
 from controller.active.session_streams import SessionContext, SessionStreams
@@ -40,9 +40,9 @@ from controller.active.time_service import TimeService
 from controller.active.voter_watch import VoterWatch
 from controller.active.voters import VoterCalls, bounded_timeout
 from controller.callers import Caller, check_sender
-from controller.channels import PADDING
-from controller.decisions.additions import Proposer
-from controller.decisions.commands import COMMANDS, Sender, add_to_command, check_bounds
+from controller.channels import MTU_PROBE_PADDING
+from controller.decisions.additions import ProposalContext
+from controller.decisions.commands import COMMANDS, Sender, check_bounds, fill_in_command
 from controller.decisions.upgrades import Software, finalize_fault
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc, metadata_pb2
@@ -110,7 +110,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         self._quorum = voters
         self._settings = settings
         self._clock = clock
-        self._proposer = Proposer(
+        self._proposer = ProposalContext(
             settings,
             clock,
             rng or random.SystemRandom(),
@@ -205,7 +205,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             controller_epoch=controller_epoch or 0,
             leader_id=self.active.leader_id,
             controllers=self._voters.controllers(),
-            padding=PADDING if has_successors and controller_epoch is not None else b"",
+            padding=MTU_PROBE_PADDING if has_successors and controller_epoch is not None else b"",
         )
 
     def _is_from_broker(self, request: pb.LocateRequest, caller: Caller) -> bool:
@@ -287,7 +287,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         result = await call_mover(
             self.mover, request.action, request.arguments_json, commits=commits
         )
-        await self._streams.wait_applied(self.image.offset, self._settings.brokers_wait_ms)
+        await self._streams.wait_applied(self.image.offset, self._settings.broker_apply_wait_ms)
         return result
 
     # ---- Execute
@@ -329,7 +329,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         # Update the cluster's time before it is written into the command, because this controller
         # may just have become active.
         self.time.decide()
-        add_to_command(command, self._proposer)
+        fill_in_command(command, self._proposer)
         timeout_ms = bounded_timeout(request.timeout_ms)
         async with asyncio.timeout(timeout_ms / 1000):
             if kind == "reassign_partitions":
@@ -338,7 +338,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         offset = self.image.offset
         if request.wait_for_brokers and not result.error_code:
             await self._streams.wait_applied(
-                offset, min(timeout_ms, self._settings.brokers_wait_ms)
+                offset, min(timeout_ms, self._settings.broker_apply_wait_ms)
             )
         unconfirmed = (
             self._streams.unconfirmed_broker_ids(offset) if kind == "alter_account" else []
@@ -396,7 +396,9 @@ class ControllerService(control_pb2_grpc.ControlServicer):
                 has_session=session is not None,
                 was_heard=silent_ms is not None and silent_ms < self._settings.lease_ms,
             )
-            check_data_is_known(self.image.state, self.image.offset, command, request.topic_ids)
+            check_logs_match_metadata(
+                self.image.state, self.image.offset, command, request.topic_ids
+            )
             check_no_metadata_lost(self.image, command.broker_id, request.seen)
         except ProtocolError as error:
             self._refused_registrations.note(command, error, now_ms)

@@ -35,7 +35,7 @@ from storage.process.slicing import no_pauses
 
 logger = logging.getLogger(__name__)
 
-EVENTS_PER_TURN: Final = 50
+EVENTS_PER_LOOP_ITERATION: Final = 50
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +94,7 @@ class EventBridge:
             with self._lock:
                 self._scheduled = False
             return
-        for _ in range(EVENTS_PER_TURN):
+        for _ in range(EVENTS_PER_LOOP_ITERATION):
             with self._lock:
                 if not self._events:
                     self._scheduled = False
@@ -110,7 +110,7 @@ class MetadataStateMachine:
     """
 
     def __init__(self, crossing: EventBridge | None = None) -> None:
-        self._crossing = crossing
+        self._event_bridge = crossing
         self._state = ClusterState()
         self._offset = 0
         self.purge_index = 0
@@ -134,8 +134,8 @@ class MetadataStateMachine:
         self._check_level()
         if decision.records:
             self._offset = index
-        if self._crossing is not None:
-            self._crossing.send(Applied(index, tuple(decision.records)))
+        if self._event_bridge is not None:
+            self._event_bridge.send(Applied(index, tuple(decision.records)))
         return decision.result.SerializeToString()
 
     def _link_secrets(self) -> set[str]:
@@ -180,8 +180,8 @@ class MetadataStateMachine:
         """
         self._state, self._offset = decode_snapshot(data)
         self._check_level()
-        if self._crossing is not None:
-            self._crossing.send(Restored(self._offset, tuple(self._state.to_records())))
+        if self._event_bridge is not None:
+            self._event_bridge.send(Restored(self._offset, tuple(self._state.to_records())))
 
 
 def _secrets_of(security: MirrorSecurity | pb.MirrorSecurity) -> set[str]:

@@ -10,7 +10,7 @@ DELAY_MARGIN_FACTOR: Final = 6
 """A time-out is this many times the peer's usual delay."""
 STUCK_MS_MIN: Final = 5_000
 STUCK_MS_MAX: Final = 30_000
-GAP_MS_MAX: Final = 600
+OBSERVATION_GAP_MS_MAX: Final = 600
 """The most time that one gap between two observations adds to a stall.
 
 If the gap is longer, the observing thread was paused too, and probably the whole process or
@@ -18,7 +18,7 @@ machine.
 """
 
 
-class UsualDelay:
+class PeerDelayEstimator:
     """Learns how late the messages of a live peer usually are, and how long to wait for them. Pure.
 
     A fixed time-out is too long on a quiet machine and too short on a busy one. Delays on a busy
@@ -67,12 +67,12 @@ class StallDetector:
         self.is_stuck = False
         self._step: int | None = None
         self._observed_at_ms = 0.0
-        self._usual = UsualDelay()
+        self._usual = PeerDelayEstimator()
 
     def observe(self, step: int | None, now_ms: float) -> None:
         """Record the number of the thread's current step. `step` is None if the thread is idle."""
         if step is not None and step == self._step:
-            self.duration_ms += min(now_ms - self._observed_at_ms, GAP_MS_MAX)
+            self.duration_ms += min(now_ms - self._observed_at_ms, OBSERVATION_GAP_MS_MAX)
             if self.duration_ms >= STUCK_MS_MIN:
                 limit_ms = self._usual.timeout_ms(now_ms, STUCK_MS_MIN, STUCK_MS_MAX)
                 self.is_stuck = self.is_stuck or self.duration_ms >= limit_ms

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer(no_args_is_help=True)
 
-PROBLEMS_FOUND = 1
+EXIT_PROBLEMS_FOUND = 1
 _PROGRESS_EVERY_SECONDS = 2.0
 FromOffsetOption = Annotated[
     int, typer.Option("--from", min=0, metavar="OFFSET", help="Start at this offset.")
@@ -118,7 +118,7 @@ def verify(
         raise typer.BadParameter(str(error)) from None
     except OSError as error:
         fail(_error_text(error))
-        raise typer.Exit(PROBLEMS_FOUND) from None
+        raise typer.Exit(EXIT_PROBLEMS_FOUND) from None
     if json_output:
         print_json(
             {
@@ -148,7 +148,7 @@ def verify(
         d.findings.errors + sum(log.findings.errors for log in d.logs) for d in directories
     )
     if errors or any(comparison.differs for comparison in comparisons):
-        raise typer.Exit(PROBLEMS_FOUND)
+        raise typer.Exit(EXIT_PROBLEMS_FOUND)
 
 
 @app.command()
@@ -264,7 +264,7 @@ def dump(
             is_intact = False
     flush()
     if not is_intact:
-        raise typer.Exit(PROBLEMS_FOUND)
+        raise typer.Exit(EXIT_PROBLEMS_FOUND)
 
 
 @app.command()
@@ -324,7 +324,7 @@ def replay(
     say(f"Wrote {written:,} records to {to}.")
     if problem is not None:
         fail(problem)
-        raise typer.Exit(PROBLEMS_FOUND)
+        raise typer.Exit(EXIT_PROBLEMS_FOUND)
 
 
 def _error_text(error: Exception) -> str:

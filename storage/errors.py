@@ -10,19 +10,21 @@ import errno
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 
 DISK_FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
-NO_DESCRIPTOR = frozenset({errno.EMFILE, errno.ENFILE})
+OUT_OF_DESCRIPTORS_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE})
 """The errors for too many open files. The disk is fine, nothing was changed, and a retry may
 succeed.
 """
 
 
-def is_shortage(error: OSError) -> bool:
+def is_resource_shortage(error: OSError) -> bool:
     """Whether descriptors or the kernel's memory ran out, which says nothing about the disk.
 
     Callers retry after a shortage. ENOMEM is therefore a shortage only if the error has a file
     name. That excludes a failed sync, which must never be retried.
     """
-    return error.errno in NO_DESCRIPTOR or (error.errno == errno.ENOMEM and bool(error.filename))
+    return error.errno in OUT_OF_DESCRIPTORS_ERRNOS or (
+        error.errno == errno.ENOMEM and bool(error.filename)
+    )
 
 
 class NewerFormat(ConfigError):

@@ -16,9 +16,9 @@ from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.remedies import inspection_step
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 
-FAILURES_MIN: Final = 3
+FAILURES_BEFORE_REPORT: Final = 3
 REPORT_AFTER_MS: Final = 60_000
-"""Work is reported this long after the first of at least FAILURES_MIN failures in a row."""
+"""Work is reported this long after the first of at least FAILURES_BEFORE_REPORT failures in a row."""
 FORGET_AFTER_MS: Final = 3_600_000
 """A failure is forgotten if no retry has followed this long after the retry was due.
 
@@ -132,7 +132,8 @@ class FailingWork:
             lasting = {
                 f"{log.topic}-{log.partition}": failures.error
                 for log, failures in current.items()
-                if failures.count >= FAILURES_MIN and now_ms - failures.first_ms >= REPORT_AFTER_MS
+                if failures.count >= FAILURES_BEFORE_REPORT
+                and now_ms - failures.first_ms >= REPORT_AFTER_MS
             }
             if lasting:
                 yield Problem.with_steps(

@@ -20,12 +20,12 @@ from typing import Any, Final, TypeAlias, TypeVar, cast
 
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import (
-    AT_ONCE,
-    SLICED,
+    NEVER_PAUSING_PACE,
+    PAUSING_PACE,
     BriefPace,
     Pace,
-    TooLong,
     Work,
+    WorkTooLong,
     current_work,
     no_pauses,
     wait,
@@ -124,7 +124,7 @@ async def run_lookup(look_up: Callable[[], T], wait_ms_max: int | None = None) -
                 raise
         except _NotComputed as missing:
             try:
-                outcomes[missing.key] = await Work(partial(missing.compute, SLICED))
+                outcomes[missing.key] = await Work(partial(missing.compute, PAUSING_PACE))
             except Exception as error:
                 outcomes[missing.key] = error
     return look_up()
@@ -133,25 +133,25 @@ async def run_lookup(look_up: Callable[[], T], wait_ms_max: int | None = None) -
 def run_lookup_or_pause(look_up: Callable[[], T]) -> T:
     """Return the result of `look_up`, and pause the current `Work` if the look-up has to wait.
 
-    Outside a `Work`, this raises TooLong instead, as `run_lookup_without_waiting` does.
+    Outside a `Work`, this raises WorkTooLong instead, as `run_lookup_without_waiting` does.
     """
     try:
         return run_lookup_without_waiting(look_up)
-    except TooLong:
+    except WorkTooLong:
         if current_work() is None:
             raise
     return wait(run_lookup(look_up))
 
 
 def run_lookup_without_waiting(look_up: Callable[[], T]) -> T:
-    """Return the result of `look_up`, or raise TooLong if it has to wait."""
+    """Return the result of `look_up`, or raise WorkTooLong if it has to wait."""
     try:
         return _attempt(look_up, {})
     except (NotCached, _NotComputed):
-        raise TooLong from None
+        raise WorkTooLong from None
     except NotDownloaded as missing:
         if missing.wait_ms:
-            raise TooLong from None
+            raise WorkTooLong from None
         raise
 
 
@@ -164,11 +164,11 @@ def compute_for_lookup(key: Hashable, compute: Callable[[Pace], T]) -> T:
     """
     outcomes = _current_lookup.outcomes
     if outcomes is None:
-        return compute(AT_ONCE)
+        return compute(NEVER_PAUSING_PACE)
     if key not in outcomes:
         try:
             return compute(BriefPace())
-        except TooLong:
+        except WorkTooLong:
             raise _NotComputed(key, compute) from None
     if isinstance(outcomes[key], Exception):
         raise outcomes[key]

@@ -36,10 +36,10 @@ INDEX_SUFFIX = ".index"
 TIME_INDEX_SUFFIX = ".timeindex"
 TRANSACTION_INDEX_SUFFIX = ".txnindex"
 INDEX_SUFFIXES = (INDEX_SUFFIX, TIME_INDEX_SUFFIX, TRANSACTION_INDEX_SUFFIX)
-TRANSACTION_SUM_SUFFIX = ".txnsum"
+TRANSACTION_CHECKSUM_SUFFIX = ".txnsum"
 OFFSETS_SUFFIX = ".offsets"
 CHECKSUMS_SUFFIX = ".checksums"
-VERIFICATION_SUFFIXES = (TRANSACTION_SUM_SUFFIX, OFFSETS_SUFFIX, CHECKSUMS_SUFFIX)
+VERIFICATION_SUFFIXES = (TRANSACTION_CHECKSUM_SUFFIX, OFFSETS_SUFFIX, CHECKSUMS_SUFFIX)
 DERIVED_SUFFIXES = (*INDEX_SUFFIXES, *VERIFICATION_SUFFIXES)
 SEGMENT_SUFFIXES = (LOG_SUFFIX, *DERIVED_SUFFIXES)
 DAMAGE_SUFFIX = ".damage"
@@ -60,26 +60,28 @@ MOVING_MARKER = "moving"
 MANIFEST = "manifest"
 PARTITION_METADATA = "partition.metadata"
 META_PROPERTIES = "meta.properties"
-STOP_MARK = "stop.mark"
+STOP_MARK_FILE = "stop.mark"
 LOCK = ".lock"
 CHECKPOINTS = "checkpoints.lmdb"
 BALLAST = "ballast"
 USED_LOGS = "used-logs"
 PENDING_MOVES = "pending-moves"
-KEPT_ENDING = "-kept"
-DELETE_ENDING = "-delete"
-STRAY_ENDING = "-stray"
-DAMAGED_ENDING = "-damaged"
-DIVERGED_ENDING = "-diverged"
+KEPT_FOLDER_SUFFIX = "-kept"
+DELETE_FOLDER_SUFFIX = "-delete"
+STRAY_FOLDER_SUFFIX = "-stray"
+DAMAGED_FOLDER_SUFFIX = "-damaged"
+DIVERGED_FOLDER_SUFFIX = "-diverged"
 
 _FILE_NAME_LENGTH_MAX = 255
-_LOG_FILE = re.compile(r"(\d{20})\.log")
-_FOLDER = re.compile(r"([a-zA-Z0-9._-]+)-(0|[1-9]\d{0,9})")
-_SET_ASIDE_FOLDER = re.compile(
-    rf"{_FOLDER.pattern}\.[0-9a-f]{{32}}({STRAY_ENDING}|{DAMAGED_ENDING}|{DIVERGED_ENDING})"
+_LOG_FILE_PATTERN = re.compile(r"(\d{20})\.log")
+_FOLDER_PATTERN = re.compile(r"([a-zA-Z0-9._-]+)-(0|[1-9]\d{0,9})")
+_SET_ASIDE_FOLDER_PATTERN = re.compile(
+    rf"{_FOLDER_PATTERN.pattern}\.[0-9a-f]{{32}}({STRAY_FOLDER_SUFFIX}|{DAMAGED_FOLDER_SUFFIX}|{DIVERGED_FOLDER_SUFFIX})"
 )
-_RETIRED_FOLDER = re.compile(rf"{_FOLDER.pattern}\.[0-9a-f]{{32}}-[a-z]+")
-_KEPT_FOLDER = re.compile(rf"{_FOLDER.pattern}\.([0-9a-f]{{32}}){KEPT_ENDING}")
+_RETIRED_FOLDER_PATTERN = re.compile(rf"{_FOLDER_PATTERN.pattern}\.[0-9a-f]{{32}}-[a-z]+")
+_KEPT_FOLDER_PATTERN = re.compile(
+    rf"{_FOLDER_PATTERN.pattern}\.([0-9a-f]{{32}}){KEPT_FOLDER_SUFFIX}"
+)
 
 
 def segment_name(base_offset: int) -> str:
@@ -89,7 +91,7 @@ def segment_name(base_offset: int) -> str:
 
 def base_offset_of(file_name: str) -> int | None:
     """Return the base offset in the name of a .log file, or None for any other name."""
-    match = _LOG_FILE.fullmatch(file_name)
+    match = _LOG_FILE_PATTERN.fullmatch(file_name)
     return int(match[1]) if match else None
 
 
@@ -98,7 +100,7 @@ def final_path(path: str) -> str:
     return path.removesuffix(CLEANED_SUFFIX)
 
 
-def offsets_of(file_names: Iterable[str], suffix: str) -> list[int]:
+def offsets_in_file_names(file_names: Iterable[str], suffix: str) -> list[int]:
     """Return the offsets in the names with this suffix, ascending."""
     stems = (name.removesuffix(suffix) for name in file_names if name.endswith(suffix))
     return sorted(int(stem) for stem in stems if stem.isdecimal())
@@ -110,27 +112,29 @@ def folder_name(topic: str, partition: int) -> str:
 
 def parse_folder(name: str) -> tuple[str, int] | None:
     """Return (topic, partition) of a log's folder, or None for any other or retired folder."""
-    if name.endswith((DELETE_ENDING, STRAY_ENDING, DAMAGED_ENDING, DIVERGED_ENDING)):
+    if name.endswith(
+        (DELETE_FOLDER_SUFFIX, STRAY_FOLDER_SUFFIX, DAMAGED_FOLDER_SUFFIX, DIVERGED_FOLDER_SUFFIX)
+    ):
         return None
-    match = _FOLDER.fullmatch(name)
+    match = _FOLDER_PATTERN.fullmatch(name)
     return (match[1], int(match[2])) if match else None
 
 
-def parse_kept(name: str) -> tuple[str, int, Uuid] | None:
+def parse_kept_folder_name(name: str) -> tuple[str, int, Uuid] | None:
     """Return (topic, partition, topic id) of a kept folder, or None for any other name."""
-    match = _KEPT_FOLDER.fullmatch(name)
+    match = _KEPT_FOLDER_PATTERN.fullmatch(name)
     return (match[1], int(match[2]), bytes.fromhex(match[3])) if match else None
 
 
 def partition_of_set_aside(name: str) -> int | None:
     """Return the partition of a stray, damaged or diverged folder, or None for any other name."""
-    match = _SET_ASIDE_FOLDER.fullmatch(name)
+    match = _SET_ASIDE_FOLDER_PATTERN.fullmatch(name)
     return int(match[2]) if match else None
 
 
 def partition_of_retired(name: str) -> int | None:
     """Return the partition in a name that `retired_name` made, or None for any other name."""
-    match = _RETIRED_FOLDER.fullmatch(name)
+    match = _RETIRED_FOLDER_PATTERN.fullmatch(name)
     return int(match[2]) if match else None
 
 
@@ -139,7 +143,7 @@ def parse_set_aside(name: str) -> tuple[str, int] | None:
 
     A long topic name may be shortened.
     """
-    match = _SET_ASIDE_FOLDER.fullmatch(name)
+    match = _SET_ASIDE_FOLDER_PATTERN.fullmatch(name)
     return (match[1], int(match[2])) if match else None
 
 

@@ -6,7 +6,7 @@
     tags       nothing                  after each structure; 0 if there are none
 
 A reader receives a position, and returns the value and the position after it. It raises one of
-`FALLBACK_ERRORS` for a null, a malformed value, or a value beyond the limits of the direct codecs.
+`FAST_DECODE_ERRORS` for a null, a malformed value, or a value beyond the limits of the direct codecs.
 The generated codec then decodes the request.
 
 The *direct codecs* are the hand-written fast paths for Produce and Fetch
@@ -25,11 +25,11 @@ from typing import Final, TypeAlias
 
 from ottla.protocol.wire import write_uvarint
 
-FALLBACK_ERRORS: Final = (struct.error, IndexError, ValueError)
+FAST_DECODE_ERRORS: Final = (struct.error, IndexError, ValueError)
 TEXT_BYTES_MAX: Final = 255
 _TOPIC_ID_BYTES: Final = 16
-_COUNT: Final = Struct(">I")
-_LENGTH: Final = Struct(">H")
+_ARRAY_COUNT_STRUCT: Final = Struct(">I")
+_TEXT_LENGTH_STRUCT: Final = Struct(">H")
 
 Bytes: TypeAlias = bytes | memoryview
 
@@ -51,11 +51,13 @@ def read_topic_id(body: Bytes, at: int) -> tuple[bytes, int]:
 
 
 def _read_classic_count(body: Bytes, at: int) -> tuple[int, int]:
-    return _COUNT.unpack_from(body, at)[0], at + _COUNT.size
+    return _ARRAY_COUNT_STRUCT.unpack_from(body, at)[0], at + _ARRAY_COUNT_STRUCT.size
 
 
 def _read_classic_text(body: Bytes, at: int) -> tuple[str, int]:
-    return _decode_text(body, at + _LENGTH.size, _LENGTH.unpack_from(body, at)[0])
+    return _decode_text(
+        body, at + _TEXT_LENGTH_STRUCT.size, _TEXT_LENGTH_STRUCT.unpack_from(body, at)[0]
+    )
 
 
 def _read_compact_count(body: Bytes, at: int) -> tuple[int, int]:
@@ -97,13 +99,13 @@ def _encode_compact_text(text: str) -> bytes:
 @lru_cache(maxsize=4_096)
 def _encode_classic_text(text: str) -> bytes:
     data = text.encode()
-    return _LENGTH.pack(len(data)) + data
+    return _TEXT_LENGTH_STRUCT.pack(len(data)) + data
 
 
 CLASSIC: Final = Encoding(
     _read_classic_count,
     _read_classic_text,
-    _COUNT.pack,
+    _ARRAY_COUNT_STRUCT.pack,
     _encode_classic_text,
     null_text=b"\xff\xff",
     no_tags=b"",

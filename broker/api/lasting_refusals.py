@@ -5,7 +5,7 @@ with the same API, code and partition. If it lasts for a minute, the broker repo
 which `ottla doctor` prints.
 
 For speed, successful requests are not tracked. A refusal therefore counts as ended once no error
-has occurred for `ERROR_GAP_MS_MAX`.
+has occurred for `REFUSAL_ENDS_AFTER_MS`.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from storage.process.measures import ErrorSubject
 
 REPORTED_AFTER_MS: Final = 60_000
-ERROR_GAP_MS_MAX: Final = 20_000
+REFUSAL_ENDS_AFTER_MS: Final = 20_000
 """A refusal has ended after this time without an error. Clients retry far more often."""
 REFUSALS_MAX: Final = 2_000
 """The most refusals that are tracked. Further refusals are tracked once others have ended."""
@@ -86,7 +86,7 @@ class LastingRefusals:
             return
         key, now_ms = (api_key, code, partition.topic_id, partition.index), self._now_ms()
         refusal = self._refusals.get(key)
-        if refusal is not None and now_ms - refusal.last_ms <= ERROR_GAP_MS_MAX:
+        if refusal is not None and now_ms - refusal.last_ms <= REFUSAL_ENDS_AFTER_MS:
             refusal.last_ms = now_ms
         elif refusal is not None or len(self._refusals) < REFUSALS_MAX:
             self._refusals[key] = _Refusal(now_ms, now_ms)
@@ -97,7 +97,7 @@ class LastingRefusals:
         self._refusals = {
             key: refusal
             for key, refusal in self._refusals.items()
-            if now_ms - refusal.last_ms <= ERROR_GAP_MS_MAX
+            if now_ms - refusal.last_ms <= REFUSAL_ENDS_AFTER_MS
         }
         apis: defaultdict[int, set[str]] = defaultdict(set)
         partitions: defaultdict[int, set[str]] = defaultdict(set)

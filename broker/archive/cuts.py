@@ -38,7 +38,7 @@ from storage.process.slicing import Work, paced
 TRANSACTION_TOPIC: Final = "__transaction_state"
 CALL_MS_MAX: Final = 1_500
 CATCH_UP_MS_MAX: Final = 10_000
-REFILLING: Final = -2
+REFILLING_HIGH_WATERMARK: Final = -2
 """The value that a leader reports as its high watermark while it waits to copy missing records back
 from the archive (a *refill*).
 """
@@ -63,7 +63,7 @@ class LeaderOffsets(NamedTuple):
     """The segments below this offset were removed from the disk without a deletion. Only leaders up
     to release 0.4.0 report this offset.
     """
-    unproven_count: int = 0
+    unexplained_missing_offset_count: int = 0
     """How many offsets directly below `start_offset` the leader lacks although it has no record of
     deleting them.
     """
@@ -73,7 +73,7 @@ class LeaderOffsets(NamedTuple):
         """The offset below which records are proven to be deleted. The archive may drop only those
         records (SAFETY.md, rule 48).
         """
-        return self.start_offset - self.unproven_count
+        return self.start_offset - self.unexplained_missing_offset_count
 
 
 @dataclass(slots=True)
@@ -198,11 +198,11 @@ class CutReader:
                         high_watermark,
                         size,
                         lost_below_offset=offsets.lost_below_offsets.get(number, 0),
-                        unproven_count=start_offset - deleted_below,
+                        unexplained_missing_offset_count=start_offset - deleted_below,
                     )
                     if position.high_watermark >= 0:
                         cut.positions[topic.topic_id, index] = position
-                    elif position.high_watermark == REFILLING:
+                    elif position.high_watermark == REFILLING_HIGH_WATERMARK:
                         cut.refilling[topic.topic_id, index] = position.start_offset
 
         await Work(add_positions)

@@ -143,12 +143,12 @@ class PinInfo(NamedTuple):
 
 def history_id(state: ClusterState) -> str:
     head = state.archive_head
-    return state.cluster_id if head is None else layout.owner_of(head.manifest_key)
+    return state.cluster_id if head is None else layout.cluster_id_of_key(head.manifest_key)
 
 
 async def is_highest_head(store: Store, head: ArchiveHead) -> bool:
     """Return whether a head is published and has no successor, without listing the store."""
-    owner_id = layout.owner_of(head.manifest_key)
+    owner_id = layout.cluster_id_of_key(head.manifest_key)
     return (
         await _read_published_key(store, owner_id, head.generation + 1) is None
         and await _read_published_key(store, owner_id, head.generation) == head.manifest_key
@@ -161,7 +161,7 @@ async def check_owner(store: Store, cluster_id: str, head: ArchiveHead | None) -
     Returns whether the head is also published in the archive. If another manifest is committed
     during the call, the error may be wrong, so the caller must check that `head` is still current.
     """
-    own_id = cluster_id if head is None else layout.owner_of(head.manifest_key)
+    own_id = cluster_id if head is None else layout.cluster_id_of_key(head.manifest_key)
     members = await cluster_ids(store)
     if members and own_id not in members:
         if head is not None and (successor_id := await _retired_by(store, own_id)):
@@ -242,7 +242,7 @@ async def join(store: Store, own_id: str, timestamp_ms: int) -> None:
 
 
 def pin_key(manifest_key: str, reader_id: str, suffix: str = "") -> str:
-    prefix = layout.pins_prefix(layout.owner_of(manifest_key))
+    prefix = layout.pins_prefix(layout.cluster_id_of_key(manifest_key))
     return f"{prefix}{reader_id}-{manifest_key.rpartition('/')[2]}{suffix}"
 
 

@@ -78,7 +78,9 @@ class RemoteTier:
         archived = self.archived(log, config.is_tiered) if is_sure else None
         if archived is None:
             return ArchiveHold(0, is_suspended)
-        end_offset = _matching_end(archived, log) if self._matches_archive(archived, log) else 0
+        end_offset = (
+            _matching_end_offset(archived, log) if self._matches_archive(archived, log) else 0
+        )
         if config.is_tiered or config.compacts:
             # Keep a transaction's records until its marker is archived. Otherwise a replica's log
             # could begin inside the transaction, and the replica would not know where the
@@ -172,9 +174,9 @@ class TieredLog:
             if self._is_start_offset_known:  # the archive has nothing that the log lacks
                 start_offset = log.log_start_offset
         self.log_start_offset = min(start_offset, log.log_end_offset)
-        """The start offset that clients see. It may be too low until `check_known` passes."""
+        """The start offset that clients see. It may be too low until `check_start_offset_known` passes."""
 
-    def check_known(self) -> None:
+    def check_start_offset_known(self) -> None:
         if not self._is_start_offset_known:
             raise self._tier.manifest_needed_error(self._log)
 
@@ -183,7 +185,7 @@ class TieredLog:
 
         Returns None if the archive has no tiered record of the partition.
         """
-        self.check_known()
+        self.check_start_offset_known()
         archived = self._archived
         if archived is None or archived.end_offset <= self.log_start_offset:
             return None
@@ -303,7 +305,7 @@ class TieredLog:
         )
 
 
-def _matching_end(archived: Archived, log: Log) -> int:
+def _matching_end_offset(archived: Archived, log: Log) -> int:
     """Return the offset below which the archive has the records of this log.
 
     After an unclean election, the archive may have other records at the same offsets.

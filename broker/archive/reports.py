@@ -71,7 +71,7 @@ async def pin_notes(archive: Archive) -> list[str]:
             continue
         elif reader_id := pin.reader(retired_ids(manifest)):
             advice = "'ottla backup prune' frees them for good."
-            if wait_ms := archive.maintenance.pin_wait_ms(reader_id):
+            if wait_ms := archive.maintenance.ms_until_pins_deletable(reader_id):
                 advice = (
                     "It is not yet proven that it has stopped: run 'ottla backup prune' again in "
                     f"{time_text(wait_ms / 1000)}."

@@ -28,7 +28,7 @@ from broker.archive.remote import RemoteTier
 from broker.archive.restore.restoring import RestoreHost, Restorer
 from broker.archive.uploads.continuity import LogComparisons
 from broker.archive.uploads.early_uploads import EarlyUploads
-from broker.archive.uploads.uploader import CommitHolder, Uploader
+from broker.archive.uploads.uploader import TransactionCommitHold, Uploader
 from broker.archive.view import ArchiveView
 from broker.generated import archiving_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -103,7 +103,7 @@ class Archive:
         metadata: MetadataCache,
         client: ControllerClient,
         replicas: ReplicaManager,
-        commits: CommitHolder,
+        commits: TransactionCommitHold,
         transport: Transport,
         reader: SliceReader,
         clock: Clock,
@@ -123,7 +123,7 @@ class Archive:
         )
         replicas.use_archive(self.remote)
         self._refills = Refills(self.remote, reader, clock, self._call, replicas.resume)
-        replicas.delay_leaders(self._refills.must_wait)
+        replicas.set_leader_wait_check(self._refills.must_wait)
         self._transactions = transactions
         self._node_id = node_id
         self._metadata = metadata
@@ -239,7 +239,11 @@ class Archive:
             yield Problem.with_steps(
                 ProblemKind.ARCHIVE_FOREIGN,
                 f"{error}, so nothing is backed up and retention deletes nothing",
-                *(STEPS_AFTER_DOWNLOAD if self.restorer.reservations.is_drill else error.steps),
+                *(
+                    STEPS_AFTER_DOWNLOAD
+                    if self.restorer.reservations.is_restore_drill
+                    else error.steps
+                ),
             )
         elif isinstance(error, OlderArchive):
             yield Problem.with_steps(ProblemKind.ARCHIVE_DAMAGED, str(error), *error.steps)

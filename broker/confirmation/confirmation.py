@@ -42,7 +42,7 @@ RESPONSE_TIMEOUT_MS_MIN: Final = 5_000
 """How long other nodes may take to respond. A longer lease or a long-distance link extends it."""
 PEER_QUERY_DELAY_MS: Final = 50
 """The other brokers are asked if the controller does not respond within this time."""
-OVERDUE_MS: Final = 2 * TICK_MS
+CONFIRMATION_OVERDUE_MS: Final = 2 * TICK_MS
 """Once a confirmation is this late, the other brokers are asked even if no request waits."""
 RETRY_MS: Final = 100
 
@@ -137,7 +137,7 @@ class Confirmation:
         self.wait_count += 1
         machine, metadata = self._machine, self._metadata
         ticket = self._ticket = machine.number
-        if machine.unconfirmed_ms > self._heartbeat_ms + OVERDUE_MS:
+        if machine.unconfirmed_ms > self._heartbeat_ms + CONFIRMATION_OVERDUE_MS:
             self._ask_peers()
         timer = asyncio.get_running_loop().call_later(PEER_QUERY_DELAY_MS / 1000, self._ask_peers)
         try:
@@ -161,7 +161,7 @@ class Confirmation:
         self._machine.on_operator_override()
         self._update_verdict()
 
-    def serving_reasons(self) -> Iterator[str]:
+    def not_serving_reasons(self) -> Iterator[str]:
         """Yield why this broker should get no new clients, even after an operator's override."""
         if self.is_isolated or self._was_isolated_at_override:
             yield from map(str, self.problems())
@@ -238,7 +238,7 @@ class Confirmation:
             return
         self._machine.on_tick()
         self._has_asked_controller = False
-        if self._machine.unconfirmed_ms > self._heartbeat_ms + OVERDUE_MS:
+        if self._machine.unconfirmed_ms > self._heartbeat_ms + CONFIRMATION_OVERDUE_MS:
             self._ticket = self._machine.number
         if self._ticket is not None:
             self._ask_peers()
@@ -274,29 +274,33 @@ class Confirmation:
             is_asked = (
                 peer_id in self._peer_query_tasks and not self._peer_query_tasks[peer_id].done()
             )
-            if is_asked or not self._lacks_outcome(peer_id):
+            if is_asked or not self._must_query_peer(peer_id):
                 continue
-            if (task := start_in_group(self._group, self._ask_until_outcome(peer_id))) is not None:
+            if (
+                task := start_in_group(self._group, self._query_peer_until_resolved(peer_id))
+            ) is not None:
                 self._peer_query_tasks[peer_id] = task
 
-    def _lacks_outcome(self, peer_id: int) -> bool:
+    def _must_query_peer(self, peer_id: int) -> bool:
         if self._ticket is None or peer_id == self._node_id:
             return False
         return not self._machine.has_outcome(peer_id, self._ticket)
 
-    async def _ask_until_outcome(self, peer_id: int) -> None:
+    async def _query_peer_until_resolved(self, peer_id: int) -> None:
         """Ask one broker until it responds, or is found dead, after the latest ticket was taken.
 
         Only one question is sent at a time. Its response serves all requests that arrived before
         the question was sent.
         """
-        while self._lacks_outcome(peer_id) and (peer := self._metadata.state.brokers.get(peer_id)):
+        while self._must_query_peer(peer_id) and (
+            peer := self._metadata.state.brokers.get(peer_id)
+        ):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._response_timeout_ms / 1000):
                     await self._ask_peer(peer)
 
     async def _ask_peer(self, peer: BrokerRegistration) -> None:
-        number = self._machine.on_question(peer.broker_id)
+        number = self._machine.begin_peer_query(peer.broker_id)
         previous_report = self._machine.report_of(peer.broker_id)
         question = RoleQuestion(
             broker_id=self._node_id,

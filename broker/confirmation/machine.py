@@ -18,9 +18,9 @@ from broker.confirmation.verdict import Report, Verdict
 from controller.metadata.state import BrokerRegistration
 
 TICK_MS: Final = 250
-FENCED_SILENCE_MS: Final = 2 * TICK_MS
+FENCED_BROKER_WAIT_MS: Final = 2 * TICK_MS
 """How long requests wait for a fenced broker, which may have been switched off long ago."""
-HEARTBEATS_MAX: Final = 256
+REMEMBERED_HEARTBEATS_MAX: Final = 256
 """How many heartbeats are remembered. The response to an older heartbeat is ignored."""
 
 
@@ -57,7 +57,7 @@ class ConfirmationMachine:
         self.unconfirmed_ms = 0
         """The time since the latest confirmation arrived."""
         self._node_id = node_id
-        self._sent_heartbeats: deque[tuple[int, int]] = deque(maxlen=HEARTBEATS_MAX)
+        self._sent_heartbeats: deque[tuple[int, int]] = deque(maxlen=REMEMBERED_HEARTBEATS_MAX)
         self._handover = (0, 0)
         """The controller epoch and the offset of the latest announced handover.
 
@@ -102,7 +102,7 @@ class ConfirmationMachine:
 
     # ---- other brokers
 
-    def on_question(self, peer_id: int) -> int:
+    def begin_peer_query(self, peer_id: int) -> int:
         """Return the number of a question that is about to be sent."""
         self._peers.setdefault(peer_id, _Peer()).is_asked = True
         self.number += 1
@@ -124,7 +124,9 @@ class ConfirmationMachine:
     def on_operator_override(self) -> None:
         """Count the silent brokers as dead, until a controller or one of them responds."""
         self._declared_dead = {
-            peer_id for peer_id, peer in self._peers.items() if peer.silent_ms >= FENCED_SILENCE_MS
+            peer_id
+            for peer_id, peer in self._peers.items()
+            if peer.silent_ms >= FENCED_BROKER_WAIT_MS
         }
 
     @property
@@ -179,7 +181,7 @@ class ConfirmationMachine:
         if others - self._silent_broker_ids(brokers, patience_ms) - outcomes.keys():
             return None
         verdict = self._build_verdict(outcomes, brokers, offset, patience_ms)
-        if verdict.is_survivor:
+        if verdict.has_few_responses:
             is_unanimous = is_read and others <= outcomes.keys()
         else:
             is_unanimous = self._unfenced_peer_ids(brokers) <= outcomes.keys()
@@ -225,7 +227,7 @@ class ConfirmationMachine:
             reports,
             dead=frozenset(outcomes.keys() - reports.keys()),
             silent=frozenset(silent),
-            is_survivor=is_alone or 2 * len(reports) < len(self._unfenced_peer_ids(brokers)),
+            has_few_responses=is_alone or 2 * len(reports) < len(self._unfenced_peer_ids(brokers)),
             is_cut_off=self.is_cut_off(brokers, offset, patience_ms),
             is_behind_silent_broker=any(report.offset > offset for report in last_reports),
         )
@@ -242,5 +244,6 @@ class ConfirmationMachine:
             peer_id
             for peer_id, peer in self._peers.items()
             if peer_id in brokers
-            and peer.silent_ms >= (FENCED_SILENCE_MS if brokers[peer_id].fenced else patience_ms)
+            and peer.silent_ms
+            >= (FENCED_BROKER_WAIT_MS if brokers[peer_id].fenced else patience_ms)
         }

@@ -57,7 +57,7 @@ class Verdict:
     """The brokers that do not respond but may be running, except those that an operator has
     declared dead.
     """
-    is_survivor: bool = False
+    has_few_responses: bool = False
     """Whether fewer than half of the other brokers respond.
 
     The refused connections may then be caused by a firewall, while those brokers still run. In that
@@ -80,7 +80,7 @@ class Verdict:
         if is_read:
             return self.silent.isdisjoint(successors)
         return all(
-            replica in self.reports or (replica in self.dead and not self.is_survivor)
+            replica in self.reports or (replica in self.dead and not self.has_few_responses)
             for replica in successors
         )
 

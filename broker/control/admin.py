@@ -15,7 +15,7 @@ from typing import Final
 from broker.control.commands import CommandOutcome, CommandSender, split_for_commands
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import NewPartitions, NewTopic, TopicResult, Undelete
-from controller.decisions.bounds import check_values
+from controller.decisions.bounds import check_config_sizes
 from controller.decisions.topic_commands import TopicNames
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import TOPIC
@@ -76,13 +76,13 @@ class TopicAdmin:
                         await self._undelete(topic.name, topic.undelete, validate_only, timeout_ms)
                     )
             except ProtocolError as error:
-                results.append(_failure(topic.name, error.code, error.message))
+                results.append(_failed_topic_result(topic.name, error.code, error.message))
         if not messages:
             return results
         outcome = await self._execute(command, timeout_ms, changes=not validate_only)
         configs_by_topic = {message.name: dict(message.configs) for message in paced(messages)}
         return results + [
-            self._result(result, configs_by_topic.get(result.name, {}))
+            self._to_topic_result(result, configs_by_topic.get(result.name, {}))
             for result in paced(outcome.result.topics)
         ]
 
@@ -113,7 +113,7 @@ class TopicAdmin:
         command = pb.Command(undelete_topic=message)
         outcome = await self._execute(command, timeout_ms, changes=not validate_only)
         configs = self._cache.state.configs.get((TOPIC, name), {})
-        return self._result(outcome.result.topics[0], configs)
+        return self._to_topic_result(outcome.result.topics[0], configs)
 
     async def delete_topics(
         self, names: Sequence[str | Uuid], timeout_ms: int
@@ -135,11 +135,11 @@ class TopicAdmin:
         topics: list[pb.TopicName] = []
         for name in names:
             if not isinstance(name, str):
-                topics.append(_by_id(name))
+                topics.append(_topic_reference_by_id(name))
             elif name in topic_ids:
-                topics.append(_by_id(topic_ids[name]))
+                topics.append(_topic_reference_by_id(topic_ids[name]))
             else:
-                topics.append(_by_name(name))
+                topics.append(_topic_reference_by_name(name))
         results = await self._delete(topics, timeout_ms)
         outdated = [
             position
@@ -149,7 +149,8 @@ class TopicAdmin:
         if outdated:
             # This broker's metadata was outdated: the name belongs to another topic, or to none.
             retried = await self._delete(
-                [_by_name(str(names[position])) for position in outdated], timeout_ms
+                [_topic_reference_by_name(str(names[position])) for position in outdated],
+                timeout_ms,
             )
             for position, result in zip(outdated, retried, strict=True):
                 results[position] = result
@@ -212,7 +213,7 @@ class TopicAdmin:
                 topic = self._cache.state.topic_named(requested.name)
                 if topic is not None and len(topic.partitions) == requested.count:
                     result.error_code = 0  # an earlier attempt added the partitions
-        return [self._result(result, {}) for result in paced(outcome.result.topics)]
+        return [self._to_topic_result(result, {}) for result in paced(outcome.result.topics)]
 
     async def _execute(
         self, command: pb.Command, timeout_ms: int, *, changes: bool
@@ -223,9 +224,9 @@ class TopicAdmin:
                 await self._cache.wait_offset(outcome.offset, LOCAL_METADATA_WAIT_MS)
         return outcome
 
-    def _result(self, result: pb.TopicResult, configs: Mapping[str, str]) -> TopicResult:
+    def _to_topic_result(self, result: pb.TopicResult, configs: Mapping[str, str]) -> TopicResult:
         if result.error_code:
-            return _failure(result.name, ErrorCode(result.error_code), result.message)
+            return _failed_topic_result(result.name, ErrorCode(result.error_code), result.message)
         state = self._cache.state
         dynamic = topic_defaults(state.dynamic_broker_configs(self._broker_id))
         return TopicResult(
@@ -255,7 +256,7 @@ def _new_topic_message(topic: NewTopic, topic_id: Uuid) -> pb.NewTopic:
             f"{shown(missing[0])} has no value (null): give it one, or leave the setting out",
         )
     given = {name: value for name, value in paced(topic.configs.items()) if value is not None}
-    check_values(given)  # first, since a long value takes long to parse
+    check_config_sizes(given)  # first, since a long value takes long to parse
     configs = canonical_topic_configs(given)
     assignments = topic.assignments or {}
     if sorted(assignments) != list(range(len(assignments))):
@@ -276,13 +277,13 @@ def _new_topic_message(topic: NewTopic, topic_id: Uuid) -> pb.NewTopic:
     return message
 
 
-def _by_name(name: str) -> pb.TopicName:
+def _topic_reference_by_name(name: str) -> pb.TopicName:
     return pb.TopicName(name=name)
 
 
-def _by_id(topic_id: Uuid) -> pb.TopicName:
+def _topic_reference_by_id(topic_id: Uuid) -> pb.TopicName:
     return pb.TopicName(topic_id=topic_id)
 
 
-def _failure(name: str, code: ErrorCode, message: str | None) -> TopicResult:
+def _failed_topic_result(name: str, code: ErrorCode, message: str | None) -> TopicResult:
     return TopicResult(name, code, message or None, NIL_UUID, -1, -1, {})

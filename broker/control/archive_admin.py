@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from broker.control.admin import LOCAL_METADATA_WAIT_MS
-from broker.control.commands import PART_ITEMS_MAX, CommandSender, split_for_commands
+from broker.control.commands import COMMAND_ITEMS_MAX, CommandSender, split_for_commands
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import RestoredTopic
 from controller.decisions.topic_commands import PARTITIONS_MAX
@@ -108,7 +108,7 @@ def _split_into_commands(topics: Sequence[RestoredTopic]) -> Iterator[list[Resto
     partition_count = 0
     for topic in topics:
         partition_count += topic.partition_count
-        if part and (partition_count > PARTITIONS_MAX or len(part) == PART_ITEMS_MAX):
+        if part and (partition_count > PARTITIONS_MAX or len(part) == COMMAND_ITEMS_MAX):
             yield part
             part, partition_count = [], topic.partition_count
         part.append(topic)

@@ -43,13 +43,13 @@ from broker.control.set_aside_reports import SetAsideReports
 from broker.control.settings import ControlSettings
 from broker.control.time_receiver import TimeReceiver
 from broker.control.voters import VoterAdmin
-from controller.active.registrations import NO_SESSION_SUFFIX, problem_of
+from controller.active.registrations import NO_SESSION_SUFFIX, refusal_problem
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import endpoint_messages, missed_marker_message
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import MissedMarker, PartitionMetadata
-from controller.timeouts import UsualDelay
+from controller.timeouts import PeerDelayEstimator
 from ottla.core.clock import Clock
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem
@@ -74,7 +74,7 @@ logger = logging.getLogger(__name__)
 REGISTER_TIMEOUT_MS: Final = 5_000
 PRODUCER_IDS_TIMEOUT_MS: Final = 5_000
 MISSED_MARKERS_TIMEOUT_MS: Final = 5_000
-_STOP_STATES: Final = {
+_STOP_STATE_TO_PROTO: Final = {
     StopState.CLEAN: pb.STOP_STATE_CLEAN,
     StopState.PROCESS_CRASH: pb.STOP_STATE_PROCESS_CRASH,
     StopState.UNCLEAN: pb.STOP_STATE_UNCLEAN,
@@ -142,7 +142,7 @@ class ControllerClient:
         """Why the controller refuses the registration."""
         self._session: ControlSession | None = None
         self._time_receiver = TimeReceiver(identity.broker_id, clock)
-        self._usual_delay = UsualDelay()
+        self._usual_delay = PeerDelayEstimator()
         self._locator = ControllerLocator(
             identity.cluster_id,
             settings,
@@ -170,8 +170,8 @@ class ControllerClient:
             self.commands,
             cache,
             broker_epoch=self._require_broker_epoch,
-            timeout_ms=settings.alter_partitions_ms,
-            log_positions=log_positions or _no_positions,
+            timeout_ms=settings.alter_partitions_timeout_ms,
+            log_positions=log_positions or _no_log_positions,
             replica_states=replica_states or dict,
             replicas_changed=replicas_changed or asyncio.Event(),
             untold_folders=self._unreported_folders,
@@ -249,7 +249,7 @@ class ControllerClient:
                 raise Superseded(end_reason.message or str(end_reason))
             if end_reason.code is ErrorCode.INVALID_REGISTRATION:
                 raise ConfigError(end_reason.message or str(end_reason))
-            self._refusal = problem_of(end_reason)
+            self._refusal = refusal_problem(end_reason)
             retries_forever = waits_for_id or (end_reason.message or "").endswith(NO_SESSION_SUFFIX)
             if end_reason.code is not ErrorCode.DUPLICATE_BROKER_REGISTRATION or retries_forever:
                 duplicate_since_ms = None
@@ -282,7 +282,7 @@ class ControllerClient:
                 directories=[
                     pb.DirectoryReport(
                         directory_id=directory.directory_id,
-                        stop_state=_STOP_STATES[directory.stop_state],
+                        stop_state=_STOP_STATE_TO_PROTO[directory.stop_state],
                         broker_epoch=directory.last_broker_epoch,
                         # Protobuf refuses names of files that are not UTF-8.
                         path=directory.path.encode(errors="replace").decode(),
@@ -295,7 +295,7 @@ class ControllerClient:
                 ],
             )
         )
-        controller_epoch, offset = self._cache.inherited_position
+        controller_epoch, offset = self._cache.previous_process_position
         response = await self.commands.execute(
             command,
             REGISTER_TIMEOUT_MS,
@@ -499,5 +499,5 @@ class ControllerClient:
         return True
 
 
-def _no_positions(wanted: Sequence[tuple[Uuid, int]]) -> Sequence[LogPosition]:
+def _no_log_positions(wanted: Sequence[tuple[Uuid, int]]) -> Sequence[LogPosition]:
     return ()

@@ -35,12 +35,12 @@ _RETRIABLE_CODES = frozenset({ErrorCode.NOT_CONTROLLER, ErrorCode.THROTTLING_QUO
 _TIMEOUT_MESSAGE: Final = (
     "no active controller responded in time; the command may still take effect"
 )
-PART_ITEMS_MAX: Final = 1_000
+COMMAND_ITEMS_MAX: Final = 1_000
 """The most items in one command.
 
 Larger requests are split, because the quorum does nothing else while it decides a command.
 """
-_MARGIN_MS = 500
+_ATTEMPT_TIMEOUT_MARGIN_MS = 500
 """How much longer the broker waits for one attempt than the timeout that it gives the controller.
 
 The controller's timeout error then arrives first, and that error has more detail.
@@ -152,7 +152,7 @@ class CommandSender:
                 topic_ids=topic_ids,
                 seen=seen,
             )
-            response = await _send_once(controller, request, left_ms + _MARGIN_MS)
+            response = await _send_once(controller, request, left_ms + _ATTEMPT_TIMEOUT_MARGIN_MS)
             if response is None or response.outcome_unknown:
                 repeated = True
             elif response.error_code not in _RETRIABLE_CODES:
@@ -203,8 +203,8 @@ def split_for_commands(items: Sequence[Item]) -> Iterator[Sequence[Item]]:
 
     Use it only for items that succeed or fail independently of each other.
     """
-    for start in range(0, len(items), PART_ITEMS_MAX):
-        yield items[start : start + PART_ITEMS_MAX]
+    for start in range(0, len(items), COMMAND_ITEMS_MAX):
+        yield items[start : start + COMMAND_ITEMS_MAX]
 
 
 async def _send_once(

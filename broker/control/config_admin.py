@@ -19,7 +19,7 @@ from typing import Final, TypeAlias
 from broker.control.admin import LOCAL_METADATA_WAIT_MS
 from broker.control.commands import CommandSender
 from broker.control.metadata_cache import MetadataCache
-from controller.decisions.bounds import check_values
+from controller.decisions.bounds import check_config_sizes
 from controller.decisions.config_commands import check_change
 from controller.decisions.features import DEPENDENT_FEATURES, IMPLIED_LEVELS, dependent_levels
 from controller.generated import metadata_pb2 as pb
@@ -41,7 +41,7 @@ _OPERATIONS: Final = {
 }
 
 
-_SPECS: Final[Mapping[str, Mapping[str, ConfigSpec]]] = {
+_CONFIG_SPECS_BY_RESOURCE_TYPE: Final[Mapping[str, Mapping[str, ConfigSpec]]] = {
     TOPIC: TOPIC_CONFIGS,
     BROKER: RUN_TIME_BROKER_CONFIGS,
     GROUP: GROUP_CONFIGS,
@@ -89,7 +89,9 @@ class ConfigAdmin:
             )
         )
         for change in changes:
-            command.alter_configs.changes.append(self._change_message(resource_type, change))
+            command.alter_configs.changes.append(
+                self._config_change_to_proto(resource_type, change)
+            )
         response = await self._commands.execute(
             command, timeout_ms, wait_for_brokers=not validate_only
         )
@@ -97,11 +99,11 @@ class ConfigAdmin:
             with contextlib.suppress(ProtocolError):
                 await self._cache.wait_offset(response.offset, LOCAL_METADATA_WAIT_MS)
 
-    def _change_message(self, resource_type: str, change: ConfigChange) -> pb.ConfigChange:
+    def _config_change_to_proto(self, resource_type: str, change: ConfigChange) -> pb.ConfigChange:
         value = change.value or ""
-        check_values({change.key: value})  # first, since a long value takes long to parse
+        check_config_sizes({change.key: value})  # first, since a long value takes long to parse
         pause(1 + len(value) // 256)
-        spec = _SPECS.get(resource_type, {}).get(change.key)
+        spec = _CONFIG_SPECS_BY_RESOURCE_TYPE.get(resource_type, {}).get(change.key)
         if spec is not None and change.operation is ConfigOperation.SET:
             value = spec.canonical(value)
         check_change(resource_type, change.key, value, change.operation)
@@ -115,10 +117,10 @@ class ConfigAdmin:
                     key=change.key,
                     value=value,
                     operation=_OPERATIONS[change.operation],
-                    list_default=self._list_default(resource_type, change.key),
+                    list_default=self._default_of_list_setting(resource_type, change.key),
                 )
 
-    def _list_default(self, resource_type: str, key: str) -> str:
+    def _default_of_list_setting(self, resource_type: str, key: str) -> str:
         """Return the list that APPEND or SUBTRACT starts from if the setting has no value yet.
 
         That is the list in the node's settings file, or else the built-in default.

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-BATCH_MAX: Final = 1_000
+CHANGES_PER_REPORT_MAX: Final = 1_000
 LOGS_PER_STEP: Final = 500
 PAUSE_MS_MIN: Final = 100
 PAUSE_MS_MAX: Final = 5_000
@@ -128,17 +128,17 @@ class DirectoryReports:
         changes: list[pb.DirectoryChange] = []
 
         def compare(log: Log) -> None:
-            if (change := self._change_of(log)) is not None:
+            if (change := self._unreported_change(log)) is not None:
                 changes.append(change)
                 self._in_flight.add((log.topic_id, log.partition))
 
         if self._is_enabled:
             await run_steps(steps_for_each(self._logs.logs(), compare, LOGS_PER_STEP))
-        for start in range(0, len(changes), BATCH_MAX):
-            await self._send(changes[start : start + BATCH_MAX])
+        for start in range(0, len(changes), CHANGES_PER_REPORT_MAX):
+            await self._send(changes[start : start + CHANGES_PER_REPORT_MAX])
         self._in_flight.clear()
 
-    def _change_of(self, log: Log) -> pb.DirectoryChange | None:
+    def _unreported_change(self, log: Log) -> pb.DirectoryChange | None:
         key, broker_id = (log.topic_id, log.partition), self._broker_id
         info = self._cache.state.partition(*key)
         if info is None or broker_id not in info.replicas or self._logs.get_log(*key) is not log:

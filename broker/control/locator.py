@@ -18,7 +18,7 @@ import grpc.aio
 
 from broker.control.settings import ControlSettings
 from controller import channels
-from controller.active.registrations import UNKNOWN_QUORUM_STEPS
+from controller.active.registrations import UNKNOWN_QUORUM_REMEDY_STEPS
 from controller.callers import NO_NODE_NAME_FAULT
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc
@@ -51,7 +51,7 @@ class KnownController:
 
 SEARCH_WARNING_SECONDS: Final = 10.0
 """A search for the active controller that takes longer than this is reported as a problem."""
-FOREIGN_REPORT_SECONDS: Final = 300.0
+OTHER_CLUSTER_REPORT_SECONDS: Final = 300.0
 """How long a foreign controller is reported as a problem after its last response.
 
 The report must expire, because a broker that has found its controller stops asking the other
@@ -128,8 +128,8 @@ class ControllerLocator:
         """Report foreign controllers, and why a long search finds no active controller."""
         now = asyncio.get_running_loop().time()
         for address, (cluster_id, seen_at) in self._foreign_controllers.items():
-            if now - seen_at < FOREIGN_REPORT_SECONDS:
-                yield self._foreign_problem(address, cluster_id)
+            if now - seen_at < OTHER_CLUSTER_REPORT_SECONDS:
+                yield self._other_cluster_problem(address, cluster_id)
         if self._searching_since is None or now - self._searching_since < SEARCH_WARNING_SECONDS:
             return
         if self._outdated_controller is not None:
@@ -138,7 +138,7 @@ class ControllerLocator:
                 ProblemKind.UNKNOWN_QUORUM,
                 f"the active controller at {address} has epoch {found_epoch}, and this broker has "
                 f"seen {seen_epoch}, so its metadata is new or was restored from an old copy",
-                *UNKNOWN_QUORUM_STEPS,
+                *UNKNOWN_QUORUM_REMEDY_STEPS,
             )
         else:
             yield Problem.with_steps(
@@ -152,7 +152,7 @@ class ControllerLocator:
                 ).only_if("if their disks are lost for good"),
             )
 
-    def _foreign_problem(self, address: str, cluster_id: str) -> Problem:
+    def _other_cluster_problem(self, address: str, cluster_id: str) -> Problem:
         return Problem.with_steps(
             ProblemKind.FOREIGN_CONTROLLER,
             f"the controller at {address} belongs to cluster {shown(cluster_id)}, this node to "
@@ -267,7 +267,9 @@ class ControllerLocator:
         """Ask one controller. If it is not active or does not respond, pause and return None."""
         stub = self._stub(address)
         try:
-            response = await stub.Locate(self._request, timeout=self._settings.locate_ms / 1000)
+            response = await stub.Locate(
+                self._request, timeout=self._settings.controller_query_timeout_ms / 1000
+            )
         except grpc.aio.AioRpcError as error:
             if error.details() == NO_NODE_NAME_FAULT and not self._has_reached_own_cluster:
                 raise ConfigError(
@@ -286,7 +288,7 @@ class ControllerLocator:
             if not self._has_reached_own_cluster and self._foreign_controllers.keys() >= set(
                 self._settings.controllers
             ):
-                raise ConfigError(str(self._foreign_problem(address, response.cluster_id)))
+                raise ConfigError(str(self._other_cluster_problem(address, response.cluster_id)))
             await asyncio.sleep(CHANNEL_AGE_SECONDS_MIN)
             # The host name may resolve to a controller of this cluster again.
             self._maybe_replace_channel(address)

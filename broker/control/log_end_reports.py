@@ -29,7 +29,7 @@ from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 from storage.process.slicing import Steps, steps_for_each
 
-ELECTIONS_NAMED_MAX = 5
+SUGGESTED_ELECTIONS_MAX = 5
 """The most election commands that one problem report suggests to the operator.
 
 The report suggests the next ones after these have been run.
@@ -220,5 +220,5 @@ def _unclean_elections(state: ClusterState, keys: set[PartitionId]) -> list[Step
         command_step(
             "{} accepts the loss", "leader", "elect", "--unclean", *scope, loses_records=True
         )
-        for scope in ([()] if covers_all else scopes[:ELECTIONS_NAMED_MAX])
+        for scope in ([()] if covers_all else scopes[:SUGGESTED_ELECTIONS_MAX])
     ]

@@ -108,7 +108,7 @@ class MetadataDelta:
     """
     cut_off: set[str] = field(default_factory=set)
     """The principals in `accounts` that were cut off, even if the cut-off is already lifted."""
-    old_passwords: set[str] = field(default_factory=set)
+    users_with_changed_password: set[str] = field(default_factory=set)
     """The users whose password was replaced or removed. A snapshot also fills this set."""
     snapshot: bool = False
 
@@ -144,7 +144,7 @@ class MetadataCache:
         self.offset = 0
         """The image contains everything up to this offset; 0 before the first metadata arrives."""
         self.controller_epoch = 0
-        self.inherited_position = (0, 0)
+        self.previous_process_position = (0, 0)
         """The controller epoch and the offset of the metadata that the previous process left on
         disk.
         """
@@ -217,7 +217,7 @@ class MetadataCache:
             delta.is_name_reused = not self.state.topic_ids.keys().isdisjoint(
                 delta.deleted.values()
             )
-        yield from self._advance(offset, controller_epoch, delta)
+        yield from self._advance_offset_and_notify(offset, controller_epoch, delta)
 
     def install_in_steps(
         self, state: ClusterState, offset: int, controller_epoch: int
@@ -226,9 +226,11 @@ class MetadataCache:
         self.check_not_older(controller_epoch, offset)
         delta = yield from _snapshot_delta(self.state, state)
         self.state = state
-        yield from self._advance(offset, controller_epoch, delta)
+        yield from self._advance_offset_and_notify(offset, controller_epoch, delta)
 
-    def _advance(self, offset: int, controller_epoch: int, delta: MetadataDelta) -> Steps[None]:
+    def _advance_offset_and_notify(
+        self, offset: int, controller_epoch: int, delta: MetadataDelta
+    ) -> Steps[None]:
         self._previous_offset, self.offset = self.offset, offset
         self.controller_epoch = controller_epoch
         if delta.purged:
@@ -293,7 +295,7 @@ def _snapshot_delta(before: ClusterState, after: ClusterState) -> Steps[Metadata
 
     def note_old_password(key: tuple[str, ScramMechanism]) -> None:
         if after.scram_credentials.get(key) != before.scram_credentials[key]:
-            delta.old_passwords.add(key[0])
+            delta.users_with_changed_password.add(key[0])
 
     yield from steps_for_each(before.scram_credentials, note_old_password, RECORDS_PER_STEP)
     yield from steps_for_each(after.accounts, note_account, RECORDS_PER_STEP)
@@ -365,7 +367,7 @@ def _add_record_to_delta(delta: MetadataDelta, record: Record, before: ClusterSt
             delta.token_owners.add(before.delegation_tokens[token_id].owner)
         case ScramCredentialChanged(user, mechanism) | ScramCredentialRemoved(user, mechanism):
             if (user, mechanism) in before.scram_credentials:
-                delta.old_passwords.add(user)
+                delta.users_with_changed_password.add(user)
         case Account():
             _add_account_to_delta(delta, record, before)
         case ControllerActivated():
@@ -390,11 +392,11 @@ class MetadataCatchUp:
         self._commands = commands
         self._cache = cache
         self._lock = asyncio.Lock()
-        self._sent = 0
+        self._sent_count = 0
         self._completed_number = 0
         """The sequence number of the latest command whose offset the image has reached.
 
-        `_sent` counts the commands.
+        `_sent_count` counts the commands.
         """
 
     async def wait(self, timeout_ms: int) -> None:
@@ -402,7 +404,7 @@ class MetadataCatchUp:
 
         Raises the errors of `time_limit`.
         """
-        sent_before = self._sent
+        sent_before = self._sent_count
         too_slow = (
             "this broker did not receive the current metadata from the active controller in "
             "time, and changed nothing: try again, or run 'ottla doctor'"
@@ -410,8 +412,8 @@ class MetadataCatchUp:
         async with time_limit(timeout_ms, too_slow), self._lock:
             if self._completed_number > sent_before:
                 return
-            self._sent += 1
+            self._sent_count += 1
             command = pb.Command(create_partitions=pb.CreatePartitions(validate_only=True))
             response = await self._commands.execute(command, timeout_ms, wait_for_brokers=False)
             await self._cache.wait_offset(response.offset, decision_timeout_ms(timeout_ms))
-            self._completed_number = self._sent
+            self._completed_number = self._sent_count

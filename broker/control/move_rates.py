@@ -16,14 +16,14 @@ from ottla.core.configs.config_spec import LONG_MAX
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import Steps, steps_for_each
 
-_Rates: TypeAlias = dict[tuple[Uuid, int], int | None]
+_RatesByPartition: TypeAlias = dict[tuple[Uuid, int], int | None]
 """The rate limit of each move, by (topic id, partition index).
 
 None means that `healing_rate` applies.
 """
 
 
-def has_own_throttle(partition: PartitionMetadata) -> bool:
+def has_throttled_move(partition: PartitionMetadata) -> bool:
     """Whether a throttled move is copying the partition.
 
     Such a throttle applies even if the topic's settings do not list the partition as throttled.
@@ -43,8 +43,8 @@ class MoveRates:
     def __init__(self, node_id: int, cache: MetadataCache, on_change: Callable[[], None]) -> None:
         self._node_id = node_id
         self._on_change = on_change
-        self._sending: _Rates = {}
-        self._receiving: _Rates = {}
+        self._sending: _RatesByPartition = {}
+        self._receiving: _RatesByPartition = {}
         cache.subscribe(self._on_delta)
 
     def rate_out(self, own_rate: int, healing_rate: int) -> int:
@@ -76,7 +76,7 @@ class MoveRates:
         key = (partition.topic_id, partition.index)
         self._sending.pop(key, None)
         self._receiving.pop(key, None)
-        if not has_own_throttle(partition):
+        if not has_throttled_move(partition):
             return
         if partition.leader_id == self._node_id:
             self._sending[key] = partition.move_rate

@@ -32,15 +32,15 @@ from storage.producers.state import MIRRORED_ID_MIN
 
 RANDOM_RANGE_ID_MIN: Final = 1 << 40
 _RANDOM_RANGE_ID_MAX: Final = MIRRORED_ID_MIN // 4 * 3
-_STEP_DIVISOR: Final = 4_096
-_RANGE_MIN: Final = 1 << 26
+_FREE_IDS_TO_STEP_RATIO: Final = 4_096
+_RANDOM_STEP_LIMIT_MIN: Final = 1 << 26
 _STEPS_AFTER_A_RESTORE_POINT: Final = 16
 
 
 def random_range_start(next_producer_id: int, rng: Random) -> int:
     """Return a random new value for the controller's counter, at or above `next_producer_id`."""
     start = max(next_producer_id, RANDOM_RANGE_ID_MIN)
-    return start + rng.randrange(_step_max(start))
+    return start + rng.randrange(_random_step_max(start))
 
 
 def estimate_issued_id_bound(next_producer_id: int) -> int:
@@ -50,7 +50,7 @@ def estimate_issued_id_bound(next_producer_id: int) -> int:
     counter in that backup. The original cluster may have drawn further ranges afterwards.
     """
     start = max(next_producer_id, RANDOM_RANGE_ID_MIN)
-    return start + _STEPS_AFTER_A_RESTORE_POINT * _step_max(start)
+    return start + _STEPS_AFTER_A_RESTORE_POINT * _random_step_max(start)
 
 
 def range_start_after_restore(next_producer_id: int) -> int:
@@ -58,5 +58,5 @@ def range_start_after_restore(next_producer_id: int) -> int:
     return random_range_start(estimate_issued_id_bound(next_producer_id), SystemRandom())
 
 
-def _step_max(start: int) -> int:
-    return max((_RANDOM_RANGE_ID_MAX - start) // _STEP_DIVISOR, _RANGE_MIN)
+def _random_step_max(start: int) -> int:
+    return max((_RANDOM_RANGE_ID_MAX - start) // _FREE_IDS_TO_STEP_RATIO, _RANDOM_STEP_LIMIT_MIN)

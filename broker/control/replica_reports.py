@@ -32,7 +32,7 @@ ReplicaStates = Callable[[], Mapping[PartitionId, ReplicaState]]
 """Returns the state of each replica of this broker that is not ABLE."""
 SendReport = Callable[[pb.ReportReplicas], Awaitable[control_pb2.ExecuteResponse]]
 
-_STATES: Final = {
+_REPLICA_STATE_TO_PROTO: Final = {
     ReplicaState.ABLE: pb.REPLICA_STATE_ABLE,
     ReplicaState.FULL: pb.REPLICA_STATE_FULL,
     ReplicaState.OFFLINE: pb.REPLICA_STATE_OFFLINE,
@@ -113,7 +113,9 @@ class ReplicaReports:
             batch, unreported = unreported[:BATCH_MAX], unreported[BATCH_MAX:]
             report = pb.ReportReplicas(
                 partitions=[
-                    pb.ReplicaReport(topic_id=topic_id, index=index, state=_STATES[state])
+                    pb.ReplicaReport(
+                        topic_id=topic_id, index=index, state=_REPLICA_STATE_TO_PROTO[state]
+                    )
                     for (topic_id, index), state in batch
                 ],
                 set_aside=folders,

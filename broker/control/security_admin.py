@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from broker.control.admin import LOCAL_METADATA_WAIT_MS
 from broker.control.commands import (
-    PART_ITEMS_MAX,
+    COMMAND_ITEMS_MAX,
     CommandOutcome,
     CommandSender,
     split_for_commands,
@@ -110,7 +110,7 @@ def _split_filters(filters: Sequence[AclFilter], entries: int) -> Iterator[Seque
     comparisons = 0
     for acl_filter in filters:
         cost = 1 if acl_filter.only_match() is not None else entries
-        if part and (comparisons + cost > COMPARISONS_MAX or len(part) == PART_ITEMS_MAX):
+        if part and (comparisons + cost > COMPARISONS_MAX or len(part) == COMMAND_ITEMS_MAX):
             yield part
             part, comparisons = [], 0
         part.append(acl_filter)

@@ -17,7 +17,7 @@ import grpc.aio
 from broker.control.locator import KnownController
 from broker.control.metadata_cache import MetadataCache
 from controller import distance
-from controller.active.leases import TIMEOUT_LEASES_MAX
+from controller.active.leases import TIMEOUT_TO_LEASE_RATIO_MAX
 from controller.channels import HEARTBEAT_PADDING
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2 as pb
@@ -25,7 +25,7 @@ from controller.metadata.codec import decode_records
 from controller.metadata.rules import finalized_level
 from controller.metadata.staging import replay
 from controller.metadata.state import ClusterState, Record
-from controller.timeouts import UsualDelay
+from controller.timeouts import PeerDelayEstimator
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from storage.process.slicing import Steps, run_steps
@@ -33,11 +33,11 @@ from storage.process.slicing import Steps, run_steps
 logger = logging.getLogger(__name__)
 
 SessionCall = grpc.aio.StreamStreamCall[pb.SessionRequest, pb.SessionResponse]
-RECORDS_MAX: Final = 10_000_000
+METADATA_RECORDS_PER_UPDATE_MAX: Final = 10_000_000
 """The most records in one change or snapshot. If a controller sends more, the session ends."""
-OVERDUE_MS: Final = 250
+HEARTBEAT_OVERDUE_MS: Final = 250
 """The response to a heartbeat is overdue if it is this late."""
-LONG_MESSAGE_MS_MAX: Final = 600_000
+LARGE_MESSAGE_WAIT_MS_MAX: Final = 600_000
 """How long the broker waits for a message that the controller has announced as large.
 
 A dead connection is still detected early: if no bytes arrive, gRPC closes it far sooner
@@ -64,10 +64,10 @@ class MetadataReceiver:
             self._records.clear()
             self._snapshot = True
         yield from decode_records(message.records, self._records)
-        if len(self._records) > RECORDS_MAX:
+        if len(self._records) > METADATA_RECORDS_PER_UPDATE_MAX:
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST,
-                f"the controller sent more than {RECORDS_MAX} records in one change",
+                f"the controller sent more than {METADATA_RECORDS_PER_UPDATE_MAX} records in one change",
             )
         if message.more:
             return False
@@ -125,7 +125,7 @@ class ControlSession:
         broker_epoch: int,
         heartbeat_ms: int,
         silence_ms: int,
-        delay: UsualDelay,
+        delay: PeerDelayEstimator,
         is_ready: Callable[[], bool],
         has_successor: Callable[[], Awaitable[bool]],
         on_response: Callable[[pb.SessionResponse], None] = lambda response: None,
@@ -186,7 +186,7 @@ class ControlSession:
         )
         with contextlib.suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
             while True:
-                padding = b"" if self._heartbeat_due.is_set() else self._padding()
+                padding = b"" if self._heartbeat_due.is_set() else self._heartbeat_padding()
                 self._heartbeat_due.clear()
                 disks, self._disks = self._disks, None
                 await call.write(
@@ -212,7 +212,7 @@ class ControlSession:
                     async with asyncio.timeout(self._heartbeat_ms / 1000):
                         await self._heartbeat_due.wait()
 
-    def _padding(self) -> bytes:
+    def _heartbeat_padding(self) -> bytes:
         """Return the padding for a heartbeat.
 
         The padding is empty if this node has a distant peer. On a long-distance network link, every
@@ -229,10 +229,11 @@ class ControlSession:
         while True:
             began_ms = _now_ms()
             wait_ms = self._delay.timeout_ms(
-                began_ms, self._silence_ms, TIMEOUT_LEASES_MAX * self._silence_ms
+                began_ms, self._silence_ms, TIMEOUT_TO_LEASE_RATIO_MAX * self._silence_ms
             )
             wait_ms = max(
-                wait_ms, LONG_MESSAGE_MS_MAX if expects_large_message else distance.silence_ms_min()
+                wait_ms,
+                LARGE_MESSAGE_WAIT_MS_MAX if expects_large_message else distance.silence_ms_min(),
             )
             try:
                 async with asyncio.timeout(wait_ms / 1000) as waiting:
@@ -272,7 +273,7 @@ class ControlSession:
 
     async def _end_if_replaced(self, waiting: asyncio.Timeout) -> None:
         """End the wait for a message if the message is overdue and the controller is replaced."""
-        await asyncio.sleep((self._heartbeat_ms + OVERDUE_MS) / 1000)
+        await asyncio.sleep((self._heartbeat_ms + HEARTBEAT_OVERDUE_MS) / 1000)
         if await self._has_successor() and not waiting.expired():
             self._is_replaced = True
             waiting.reschedule(0)

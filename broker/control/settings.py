@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from storage.process.setting_fields import setting, topic_defaults_of_node, value_of
+from storage.process.setting_fields import setting, topic_defaults_of_node, value_of_setting
 
 
 @dataclass(frozen=True, slots=True)
 class ControlSettings:
     """The settings for heartbeats, controlled shutdown and automatic topic creation."""
 
-    controllers: tuple[str, ...] = value_of("controller.quorum.bootstrap.servers")
+    controllers: tuple[str, ...] = value_of_setting("controller.quorum.bootstrap.servers")
     """host:port of the controllers' internal listeners."""
     heartbeat_ms: int = setting(
         "broker.heartbeat.interval.ms",
@@ -38,11 +38,11 @@ class ControlSettings:
     responses are usually late, the broker extends this time, in the same way as the controller
     extends the session timeout of a slow broker.
     """
-    locate_ms: int = 5_000
+    controller_query_timeout_ms: int = 5_000
     """The longest time to ask one controller whether it is active, including the connect."""
     retry_ms_min: int = 50
     retry_ms_max: int = 100
-    alter_partitions_ms: int = 5_000
+    alter_partitions_timeout_ms: int = 5_000
     """The timeout of one batch of ISR changes."""
     topic_defaults: Mapping[str, str] = topic_defaults_of_node()
     """The node's defaults of topic settings, by the names that topics use."""

@@ -146,7 +146,7 @@ class TopicCreation:
         }
 
 
-class CreationWarning:
+class CreationFailureLog:
     """Logs why one internal topic cannot be created, at most once a minute.
 
     Clients retry many times a second, and most of them never report the error.

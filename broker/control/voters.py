@@ -28,7 +28,7 @@ Response = TypeVar(
     pb.CallMoverResponse,
 )
 
-_MARGIN_MS: Final = 2_000
+_RPC_TIMEOUT_MARGIN_MS: Final = 2_000
 """The broker waits this much longer than the controller, whose timeout error has more detail."""
 
 
@@ -54,7 +54,7 @@ class VoterAdmin:
                 request, timeout=_rpc_timeout_seconds(left_ms)
             )
 
-        response, _ = await self._ask(send, timeout_ms)
+        response, _ = await self._send_with_retries(send, timeout_ms)
         _raise_if_error(response.error_code, response.message)
         return response
 
@@ -80,7 +80,7 @@ class VoterAdmin:
             )
             return await controller.stub.AddVoter(request, timeout=_rpc_timeout_seconds(left_ms))
 
-        response, repeated = await self._ask(send, timeout_ms)
+        response, repeated = await self._send_with_retries(send, timeout_ms)
         if repeated and response.error_code == ErrorCode.DUPLICATE_VOTER:
             return
         _raise_if_error(response.error_code, response.message)
@@ -97,7 +97,7 @@ class VoterAdmin:
             )
             return await controller.stub.RemoveVoter(request, timeout=_rpc_timeout_seconds(left_ms))
 
-        response, repeated = await self._ask(send, timeout_ms)
+        response, repeated = await self._send_with_retries(send, timeout_ms)
         if repeated and response.error_code == ErrorCode.VOTER_NOT_FOUND:
             return
         _raise_if_error(response.error_code, response.message)
@@ -116,7 +116,7 @@ class VoterAdmin:
                 request, timeout=_rpc_timeout_seconds(left_ms)
             )
 
-        response, repeated = await self._ask(send, timeout_ms)
+        response, repeated = await self._send_with_retries(send, timeout_ms)
         if repeated and response.error_code == ErrorCode.CONTROLLER_ID_NOT_REGISTERED:
             return
         _raise_if_error(response.error_code, response.message)
@@ -133,7 +133,7 @@ class VoterAdmin:
                 request, timeout=_rpc_timeout_seconds(left_ms)
             )
 
-        response, _ = await self._ask(send, timeout_ms)
+        response, _ = await self._send_with_retries(send, timeout_ms)
         _raise_if_error(response.error_code, response.message)
 
     async def describe_healing(self, timeout_ms: int) -> str:
@@ -147,11 +147,11 @@ class VoterAdmin:
                 request, timeout=_rpc_timeout_seconds(left_ms)
             )
 
-        response, _ = await self._ask(send, timeout_ms)
+        response, _ = await self._send_with_retries(send, timeout_ms)
         _raise_if_error(response.error_code, response.message)
         return response.status_json
 
-    async def call_mover(
+    async def call_replica_mover(
         self, action: str, arguments_json: str, *, validate_only: bool, timeout_ms: int
     ) -> str:
         """Run an action of the mover, which plans replica moves, and return its result as JSON.
@@ -169,11 +169,11 @@ class VoterAdmin:
         async def send(controller: KnownController, left_ms: int) -> pb.CallMoverResponse:
             return await controller.stub.CallMover(request, timeout=_rpc_timeout_seconds(left_ms))
 
-        response, _ = await self._ask(send, timeout_ms)
+        response, _ = await self._send_with_retries(send, timeout_ms)
         _raise_if_error(response.error_code, response.message)
         return response.result_json
 
-    async def _ask(
+    async def _send_with_retries(
         self, send: Callable[[KnownController, int], Awaitable[Response]], timeout_ms: int
     ) -> tuple[Response, bool]:
         """Send a call to the active controller, with retries.
@@ -195,7 +195,7 @@ class VoterAdmin:
 
 
 def _rpc_timeout_seconds(left_ms: int) -> float:
-    return (left_ms + _MARGIN_MS) / 1000
+    return (left_ms + _RPC_TIMEOUT_MARGIN_MS) / 1000
 
 
 def _raise_if_error(error_code: int, message: str) -> None:

@@ -20,9 +20,9 @@ from typing import TYPE_CHECKING
 
 from broker.control.producer_ranges import estimate_issued_id_bound
 from broker.coordinators.groups.requests import FetchRequest
-from broker.coordinators.runtime.topic_settings import TRANSACTIONS
+from broker.coordinators.runtime.topic_settings import TRANSACTIONS_TOPIC
 from broker.coordinators.transactions import records
-from broker.coordinators.transactions.machine import IDS_PER_TURN, TransactionMachine
+from broker.coordinators.transactions.machine import IDS_PER_DEADLINE_CALL, TransactionMachine
 from broker.coordinators.transactions.records import Record, RestoreMark, StoredTransaction
 from broker.coordinators.transactions.restored import restored_outcome
 from ottla.core.errors import DecodeError
@@ -91,8 +91,10 @@ class RestoredCoordinators:
         mark = RestoreMark(estimate_issued_id_bound(manifest.next_producer_id), manifest_key)
         for index in indexes:
             new = [*by_index[index], Record("", None, mark)]
-            for first in range(0, len(new), IDS_PER_TURN):
-                adopt = partial(TransactionMachine.adopt, new=new[first : first + IDS_PER_TURN])
+            for first in range(0, len(new), IDS_PER_DEADLINE_CALL):
+                adopt = partial(
+                    TransactionMachine.adopt, new=new[first : first + IDS_PER_DEADLINE_CALL]
+                )
                 await self._transactions.runtime.submit(index, adopt)
 
     def _records_by_partition(
@@ -112,7 +114,7 @@ async def read_outcomes(store: Store, manifest: Manifest) -> dict[str, StoredTra
     """
     found: dict[str, StoredTransaction] = {}
     topic = next(
-        (candidate for candidate in manifest.topics if candidate.name == TRANSACTIONS), None
+        (candidate for candidate in manifest.topics if candidate.name == TRANSACTIONS_TOPIC), None
     )
     for partition in topic.partitions if topic else ():
         try:

@@ -17,12 +17,12 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
-from broker.http.connection import CONNECTION, HttpConnection
+from broker.http.connection import CONNECTION_STATE_KEY, HttpConnection
 from broker.http.routes import HttpLimits, HttpRequest, HttpResponse, Route, Site
 
 logger = logging.getLogger(__name__)
 
-REQUESTS_PER_TURN = 16
+REQUESTS_PER_LOOP_ITERATION = 16
 """The most site requests that begin in one turn of the loop. Probes and scrapes never wait."""
 _READ_METHODS = ("GET", "HEAD")
 
@@ -69,10 +69,10 @@ class HttpApp:
         self._routes = routes
         self._site = site
         self._limits = limits
-        self._pacer = RequestPacer(REQUESTS_PER_TURN)
+        self._pacer = RequestPacer(REQUESTS_PER_LOOP_ITERATION)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        connection: HttpConnection = scope["state"][CONNECTION]
+        connection: HttpConnection = scope["state"][CONNECTION_STATE_KEY]
         if connection.closed.is_set():
             return
         deadline = asyncio.timeout(self._response_seconds_max(scope["path"]))
@@ -135,7 +135,7 @@ class HttpApp:
         The site has its own limit so that connections remain available for probes and scrapes.
         """
         slot, connections_max = connection.slot, site.connections_max
-        return not connections_max or slot.slots.enter_site(slot, connections_max)
+        return not connections_max or slot.slots.try_move_to_site(slot, connections_max)
 
     async def _route(self, request: Request) -> Response:
         body_bytes = 0

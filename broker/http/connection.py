@@ -29,11 +29,11 @@ from broker.http.routes import HttpLimits
 from broker.tls.peers import end_when_revoked
 from broker.tls.transport import accept as accept_tls
 
-CONNECTION: Final = "ottla.connection"
+CONNECTION_STATE_KEY: Final = "ottla.connection"
 """The key of a request's `HttpConnection` in the ASGI scope's state."""
-CHUNKS_MAX: Final = 2_048
+BODY_CHUNKS_MAX: Final = 2_048
 """The most chunks in one request body. Each chunk costs 10 µs, however small it is."""
-_PIECE_BYTES: Final = 16 * 1024
+_PARSE_STEP_BYTES: Final = 16 * 1024
 
 
 class ConnectionServer:
@@ -92,8 +92,8 @@ class _ChunkCountingParser(h11.Connection):
             self._chunks = 0
         elif isinstance(event, h11.Data) and event.chunk_start:
             self._chunks += 1
-            if self._chunks > CHUNKS_MAX:
-                text = f"the body has more than {CHUNKS_MAX} chunks; send larger ones"
+            if self._chunks > BODY_CHUNKS_MAX:
+                text = f"the body has more than {BODY_CHUNKS_MAX} chunks; send larger ones"
                 raise h11.RemoteProtocolError(text, error_status_hint=413)
         return event
 
@@ -102,7 +102,7 @@ class HttpConnection(H11Protocol):
     """One HTTP connection, with time limits for receiving requests and sending responses."""
 
     def __init__(self, config: Config, limits: HttpLimits, slot: ConnectionSlot) -> None:
-        super().__init__(config, ServerState(), {CONNECTION: self})
+        super().__init__(config, ServerState(), {CONNECTION_STATE_KEY: self})
         self.conn = _ChunkCountingParser(h11.SERVER, limits.head_bytes_max)
         self._limits = limits
         self._receive_timer: asyncio.TimerHandle | None = None
@@ -168,23 +168,23 @@ class HttpConnection(H11Protocol):
     def data_received(self, data: bytes) -> None:
         # h11 checks the size of a request's head only while the head is incomplete. An oversized
         # head that arrived in one read would pass, so the data is fed to h11 in pieces.
-        for start in range(0, len(data), _PIECE_BYTES):
+        for start in range(0, len(data), _PARSE_STEP_BYTES):
             if not self.transport.is_closing():
-                super().data_received(data[start : start + _PIECE_BYTES])
-        self._watch_request()
+                super().data_received(data[start : start + _PARSE_STEP_BYTES])
+        self._update_receive_timer()
 
     def on_response_complete(self) -> None:
         super().on_response_complete()
-        self._watch_request()
-        self._watch_response()
+        self._update_receive_timer()
+        self._restart_send_timer()
 
     def pause_writing(self) -> None:
         super().pause_writing()
-        self._watch_response()
+        self._restart_send_timer()
 
     def resume_writing(self) -> None:
         super().resume_writing()
-        self._watch_response()
+        self._restart_send_timer()
 
     def send_400_response(self, msg: str) -> None:
         """Respond with h11's status and reason, for example 431 for a head that is too large."""
@@ -201,9 +201,9 @@ class HttpConnection(H11Protocol):
         if self.cycle is not None:
             self.cycle.disconnected = True  # or the application would send a second response
         self.transport.close()
-        self._watch_response()
+        self._restart_send_timer()
 
-    def _watch_request(self) -> None:
+    def _update_receive_timer(self) -> None:
         """Limit the time from the first byte of a request to its last."""
         state = self.conn.their_state
         if state is h11.SEND_BODY or (state is h11.IDLE and self.conn.trailing_data[0]):
@@ -220,16 +220,16 @@ class HttpConnection(H11Protocol):
             seconds = self._limits.idle_seconds_max
             self.timeout_keep_alive_task = self.loop.call_later(seconds, self.transport.close)
 
-    def _watch_response(self) -> None:
+    def _restart_send_timer(self) -> None:
         """Restart the timer that aborts the connection if the client does not read its response."""
         if self._send_timer is not None:
             self._send_timer.cancel()
             self._send_timer = None
         if not self.closed.is_set() and self.transport.get_write_buffer_size():
             self._send_timer = self.loop.call_later(
-                self._limits.send_seconds_max, self._end_if_stuck
+                self._limits.send_seconds_max, self._abort_if_unsent
             )
 
-    def _end_if_stuck(self) -> None:
+    def _abort_if_unsent(self) -> None:
         if self.transport.get_write_buffer_size():
             self.transport.abort()

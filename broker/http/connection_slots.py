@@ -58,16 +58,16 @@ class ConnectionSlots:
 
         Returns False if no connection may be closed.
         """
-        if len(self._other_slots) < self._reserved_count and self._displace(
+        if len(self._other_slots) < self._reserved_count and self._evict_one(
             self._site_slots, address
         ):
             return True
-        return self._displace(self._other_slots, address)
+        return self._evict_one(self._other_slots, address)
 
-    def enter_site(self, slot: ConnectionSlot, connections_max: int) -> bool:
+    def try_move_to_site(self, slot: ConnectionSlot, connections_max: int) -> bool:
         """Move a connection into the site's slots. Returns False if the site has no slot for it."""
         if slot in self._other_slots:
-            if len(self._site_slots) >= connections_max and not self._displace(
+            if len(self._site_slots) >= connections_max and not self._evict_one(
                 self._site_slots, slot.address
             ):
                 return False
@@ -80,7 +80,7 @@ class ConnectionSlots:
         if slot in self._site_slots:
             self._site_slots.add(slot, owner)
 
-    def _displace(self, slots: ItemsByOwner[ConnectionSlot], owner: str) -> bool:
+    def _evict_one(self, slots: ItemsByOwner[ConnectionSlot], owner: str) -> bool:
         idle = (slot for slot in slots.items_of_largest_owner() if slot.is_idle())
         evicted = next(idle, None) or slots.displaced_by(owner)
         if evicted is None:

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from broker.http.routes import API, CONSOLE
+from broker.http.routes import API_PATH, CONSOLE_PATH
 
 _SECTIONS_WITHOUT_METADATA: Final = """
     /health /metrics /openapi.json /console/static /console/logout"""
@@ -34,10 +34,10 @@ NEEDS_CONFIRMATION: Final[Mapping[str, bool]] = {
 }
 
 
-def section_of(path: str) -> str:
+def path_section(path: str) -> str:
     """Return the section of `path`, which must not include the base path."""
     segments = path.strip("/").split("/", 2)
-    return "/" + "/".join(segments[: 2 if f"/{segments[0]}" in (CONSOLE, API) else 1])
+    return "/" + "/".join(segments[: 2 if f"/{segments[0]}" in (CONSOLE_PATH, API_PATH) else 1])
 
 
 def needs_confirmation(path: str) -> bool:
@@ -45,4 +45,4 @@ def needs_confirmation(path: str) -> bool:
 
     An unknown path needs one, since its login is checked before the path is looked up.
     """
-    return NEEDS_CONFIRMATION.get(section_of(path), True)
+    return NEEDS_CONFIRMATION.get(path_section(path), True)

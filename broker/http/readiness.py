@@ -34,7 +34,7 @@ from ottla.core.health.problems import Problem, ProblemKind
 logger = logging.getLogger(__name__)
 
 REPLICAS_NAMED_MAX: Final = 10
-FENCED: Final = "the broker is fenced"
+FENCED_REASON: Final = "the broker is fenced"
 CHECK_INTERVAL_MS: Final = 1_000
 LOG_REPEAT_MS: Final = 5 * 60_000
 """A kind of problem is logged again after this time, even if its text changes more often."""
@@ -91,12 +91,12 @@ class Readiness:
     def add_catch_up_check(self, check: Callable[[], Iterator[str]]) -> None:
         """Add a serving check that applies only until the node has caught up once.
 
-        When `serving_reasons(after_ready=True)` first finds no reason, all these checks are
+        When `not_serving_reasons(after_ready=True)` first finds no reason, all these checks are
         dropped.
         """
         self._catch_up_checks.append(check)
 
-    def serving_reasons(self, *, after_ready: bool) -> list[str]:
+    def not_serving_reasons(self, *, after_ready: bool) -> list[str]:
         """Return why the node should get no new clients.
 
         With `after_ready`, the node must also have caught up.
@@ -129,19 +129,23 @@ class Readiness:
         return [*map(str, problems), *reasons]
 
 
-def broker_reasons(status: BrokerStatus, state: ClusterState, broker_id: int) -> Iterator[str]:
+def broker_not_ready_reasons(
+    status: BrokerStatus, state: ClusterState, broker_id: int
+) -> Iterator[str]:
     """Return why a broker is not ready."""
     if not status.registered.is_set():
         yield "the broker is not registered with a controller"
         return
     if not status.unfenced.is_set():
-        yield FENCED
+        yield FENCED_REASON
     if not status.caught_up:
         yield "no controller keeps the metadata up to date"
-    yield from replica_reasons(state, broker_id, able_only=False)
+    yield from replica_not_ready_reasons(state, broker_id, able_only=False)
 
 
-def replica_reasons(state: ClusterState, broker_id: int, *, able_only: bool) -> Iterator[str]:
+def replica_not_ready_reasons(
+    state: ClusterState, broker_id: int, *, able_only: bool
+) -> Iterator[str]:
     """Yield a reason for each replica of the broker that is not in its ISR.
 
     `able_only` leaves out the replicas that cannot catch up.
@@ -165,7 +169,7 @@ def _can_catch_up(partition: PartitionMetadata, broker_id: int) -> bool:
     return partition.leader_id is not None and broker_id not in unusable_replicas
 
 
-def controller_reasons(quorum: QuorumStatus) -> Iterator[str]:
+def controller_not_ready_reasons(quorum: QuorumStatus) -> Iterator[str]:
     """Return why a controller is not ready."""
     if not quorum.is_voter:
         yield "the controller is not a voter of the quorum"
@@ -200,7 +204,7 @@ def health_routes(readiness: Readiness) -> Mapping[str, Route]:
 
     async def serving(request: HttpRequest) -> HttpResponse:
         after_ready = "after=ready" in request.query.split("&")
-        if reasons := readiness.serving_reasons(after_ready=after_ready):
+        if reasons := readiness.not_serving_reasons(after_ready=after_ready):
             return json_response(503, {"status": "not serving", "reasons": reasons})
         return json_response(200, {"status": "serving"})
 

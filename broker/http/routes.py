@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING, Final, Protocol
 if TYPE_CHECKING:
     from starlette.types import Receive, Scope, Send
 
-CONSOLE: Final = "/console"
-API: Final = "/v1"
-OPENAPI: Final = "/openapi.json"
-REGISTRY_JSON: Final = "application/vnd.schemaregistry.v1+json"
-REGISTRY_ID: Final = "v1/metadata/id"
-REGISTRY_VERSION: Final = "v1/metadata/version"
+CONSOLE_PATH: Final = "/console"
+API_PATH: Final = "/v1"
+OPENAPI_PATH: Final = "/openapi.json"
+REGISTRY_MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
+REGISTRY_ID_PATH: Final = "v1/metadata/id"
+REGISTRY_VERSION_PATH: Final = "v1/metadata/version"
 _REGISTRY_ROOTS: Final = frozenset(
     {"subjects", "schemas", "config", "mode", "compatibility", "contexts"}
     # Ottla does not implement these paths, but registry clients try them and expect a 404 in the
@@ -36,7 +36,10 @@ def is_registry(path: str) -> bool:
     A client whose URL ends with a slash may send a double slash, so outer slashes are ignored.
     """
     path = path.strip("/")
-    return path.partition("/")[0] in _REGISTRY_ROOTS or path in (REGISTRY_ID, REGISTRY_VERSION)
+    return path.partition("/")[0] in _REGISTRY_ROOTS or path in (
+        REGISTRY_ID_PATH,
+        REGISTRY_VERSION_PATH,
+    )
 
 
 def registry_error(code: int, message: str) -> bytes:

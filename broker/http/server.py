@@ -62,7 +62,7 @@ _ACCEPT_RETRY_SECONDS: Final = 1.0
 """The pause after a failed accept. Most often, the process has no file descriptors left."""
 _LOOP_TURNS_TO_CLOSE: Final = 3
 """The event loop iterations that a connection needs to release its descriptor when evicted."""
-_TLS_HANDSHAKE: Final = b"\x16"
+_TLS_HANDSHAKE_FIRST_BYTE: Final = b"\x16"
 
 
 class HttpServer:
@@ -85,7 +85,7 @@ class HttpServer:
         self._site = site
         self._sockets: list[socket.socket] = []
         self._slots = ConnectionSlots(CONNECTIONS_MAX)
-        self._connections: ConnectionServer | None = None
+        self._connection_server: ConnectionServer | None = None
         self._load_lock = asyncio.Lock()
         self.port = port
         """After `start()`, the port that is bound."""
@@ -161,7 +161,7 @@ class HttpServer:
                 undo.callback(client.close)
                 client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 try:
-                    connections = await self._load()
+                    connections = await self._load_connection_server()
                 except FilesReplaced as error:
                     _refuse(client, str(error))
                     return
@@ -187,13 +187,17 @@ class HttpServer:
                 await readable.wait()
         finally:
             loop.remove_reader(client.fileno())
-        return self._site.tls() if client.recv(1, socket.MSG_PEEK) == _TLS_HANDSHAKE else None
+        return (
+            self._site.tls()
+            if client.recv(1, socket.MSG_PEEK) == _TLS_HANDSHAKE_FIRST_BYTE
+            else None
+        )
 
-    async def _load(self) -> ConnectionServer:
+    async def _load_connection_server(self) -> ConnectionServer:
         async with self._load_lock:
-            if self._connections is None:
-                self._connections = await compute_in_thread(self._import_libraries)
-        return self._connections
+            if self._connection_server is None:
+                self._connection_server = await compute_in_thread(self._import_libraries)
+        return self._connection_server
 
     def _import_libraries(self) -> ConnectionServer:
         from broker.http.app import HttpApp

@@ -36,7 +36,7 @@ class AdminCall:
     arguments: Arguments
     is_trial: bool = False
     """Whether this is a dry run, which must change nothing because the audit log omits it."""
-    may_see: Callable[[str], bool] = lambda topic: True
+    may_see_topic: Callable[[str], bool] = lambda topic: True
     may_see_group: Callable[[str], bool] = lambda group: True
     shown: Callable[[str], str] = str
     """Removes from a sentence the topics that the user may not see (`VisibleTopics.text`)."""

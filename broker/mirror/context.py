@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 CALL_MS_MAX: Final = 10_000
 
 
-def runner_id(state: ClusterState) -> int | None:
+def link_runner_broker_id(state: ClusterState) -> int | None:
     """Return the id of the broker that runs the links, or None if no broker is active.
 
     The runner is the active broker with the lowest id. While a metadata change spreads, two brokers
@@ -78,7 +78,7 @@ class MirrorContext:
 
     @property
     def is_runner(self) -> bool:
-        return runner_id(self.state) == self.node_id
+        return link_runner_broker_id(self.state) == self.node_id
 
     def link(self, name: str) -> MirrorLink:
         """Return the mirror link with this name. Raises RESOURCE_NOT_FOUND if there is none."""
@@ -120,7 +120,7 @@ class MirrorContext:
     async def call_runner(
         self, name: str, arguments: object = None, timeout_ms: int = CALL_MS_MAX
     ) -> Any:
-        if (broker_id := runner_id(self.state)) is None:
+        if (broker_id := link_runner_broker_id(self.state)) is None:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "no broker runs the mirrors at present")
         return await self.call(broker_id, name, arguments, timeout_ms)
 

@@ -16,7 +16,7 @@ from typing import Final
 from broker.mirror.calls import AdminCall
 from broker.mirror.context import MirrorContext
 from broker.mirror.definition import changed_link, describe_link, new_link
-from broker.mirror.long_calls import long_action
+from broker.mirror.long_calls import as_long_running_action
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.failover import LEADER_WAIT_MS_MAX, open_transaction_fault
 from broker.mirror.switches.late_writes import read_promotion
@@ -59,11 +59,11 @@ class Links:
         self._context = context
         self._tails = tails
         context.actions[Action.LIST] = self._list
-        context.actions[Action.CREATE] = long_action(self._create, LinkRequest)
-        context.actions[Action.UPDATE] = long_action(self._update, LinkRequest)
+        context.actions[Action.CREATE] = as_long_running_action(self._create, LinkRequest)
+        context.actions[Action.UPDATE] = as_long_running_action(self._update, LinkRequest)
         context.actions[Action.UPDATE_LOGIN] = context.actions[Action.UPDATE]
         context.actions[Action.PAUSE] = self._pause
-        context.actions[Action.RESUME] = long_action(self._resume, Selection)
+        context.actions[Action.RESUME] = as_long_running_action(self._resume, Selection)
         context.actions[Action.DELETE] = self._delete
 
     async def _create(self, call: AdminCall) -> LinkPlan:

@@ -1,6 +1,6 @@
 """Lets a mirror command outlast its request, since a slow source cluster may delay it indefinitely.
 
-The command's handler (the *action*) runs as a background task. After RESPONSE_SECONDS_MAX the
+The command's handler (the *action*) runs as a background task. After CALLER_WAIT_SECONDS the
 caller receives CallPendingError, and repeats its call to wait for the same task. The task is
 cancelled when no caller has waited for ABANDONED_SECONDS_MAX. If the source does not respond at
 all, the timeouts of `Source` end the task.
@@ -19,7 +19,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.calls.call import CallPendingError
 from ottla.protocol.calls.mirror import STILL_WORKING
 
-RESPONSE_SECONDS_MAX: Final = 45.0
+CALLER_WAIT_SECONDS: Final = 45.0
 ABANDONED_SECONDS_MAX: Final = 10.0
 """How long work continues without a caller."""
 CALLS_MAX: Final = 32
@@ -49,7 +49,7 @@ class LongCalls:
             call.expiry.cancel()
         call.callers += 1
         try:
-            await asyncio.wait([call.work], timeout=RESPONSE_SECONDS_MAX)
+            await asyncio.wait([call.work], timeout=CALLER_WAIT_SECONDS)
         finally:
             call.callers -= 1
             if call.work.done():
@@ -67,7 +67,7 @@ class LongCalls:
             del self._calls[key]
 
 
-def long_action(handler: AdminHandler, kind: type) -> AdminHandler:
+def as_long_running_action(handler: AdminHandler, kind: type) -> AdminHandler:
     """Wrap an action so that it may outlast its request.
 
     `kind` is the class of the action's arguments. Calls with equal arguments share one result, so

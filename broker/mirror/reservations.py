@@ -21,7 +21,7 @@ LISTING_CACHE_MS: Final = 1_000
 """How long a listing is reused, since clients retry often."""
 
 
-class Reservations:
+class TopicNameReservations:
     """Finds the topic names that links are about to create.
 
     If a source does not respond, its last known list of topics is used. An outage of the source

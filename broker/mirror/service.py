@@ -19,7 +19,7 @@ from broker.mirror.copying.copier import Copier
 from broker.mirror.links import Links
 from broker.mirror.reporting.monitor import Monitor
 from broker.mirror.reporting.verify import Verifier
-from broker.mirror.reservations import Reservations
+from broker.mirror.reservations import TopicNameReservations
 from broker.mirror.switches.late_writes import LateWriteWatcher
 from broker.mirror.switches.switching import SwitchService
 from broker.mirror.switches.tails import LogTailReader
@@ -48,7 +48,7 @@ class MirrorService:
         """
         self._problems: list[Callable[[], Iterable[Problem]]] = []
         Links(context, LogTailReader(context, self.copier))
-        self.reservations = Reservations(context)
+        self.reservations = TopicNameReservations(context)
         self.runners = Runners(context)
         late_writes = LateWriteWatcher(context)
         self.monitor = Monitor(context, self.copier, self.runners, late_writes)

@@ -41,14 +41,14 @@ T = TypeVar("T")
 
 SLOW_RESPONSE_SECONDS: Final = 1.0
 """A response is slow if its bytes take longer than this to arrive."""
-QUEUED_MS_MAX: Final = 60_000
+BUSY_NETWORK_WAIT_MS_MAX: Final = 60_000
 """The longest that a connection without traffic waits while slow responses occupy the network.
 
 The wait is limited because the connection may be broken.
 """
 FIRST_RESPONSE_BYTES: Final = 512 << 10
 RESPONSE_BYTES_MIN: Final = 32 << 10
-_GROWTH_MAX: Final = 4
+_FETCH_SIZE_GROWTH_FACTOR_MAX: Final = 4
 """The largest factor by which one response raises the fetch size.
 
 A traffic shaper lets a small burst pass at full speed, so a fast response proves little.
@@ -75,11 +75,11 @@ class SourceError(ProtocolError):
 class _LinkTraffic:
     """The slow responses on all connections of a link in this process."""
 
-    slow_bytes: int = 0
-    arrived_seconds: float = -math.inf
+    slow_response_byte_count: int = 0
+    last_arrival_seconds: float = -math.inf
 
     def was_busy(self, within_ms: int) -> bool:
-        return monotonic() - self.arrived_seconds < within_ms / 1000
+        return monotonic() - self.last_arrival_seconds < within_ms / 1000
 
 
 _traffic_by_link: weakref.WeakValueDictionary[str, _LinkTraffic] = weakref.WeakValueDictionary()
@@ -87,7 +87,7 @@ _traffic_by_link: weakref.WeakValueDictionary[str, _LinkTraffic] = weakref.WeakV
 
 def slow_response_bytes(link_name: str) -> int:
     """Return a count that grows while this process receives a slow response for the link."""
-    return _traffic_by_link.get(link_name, _LinkTraffic()).slow_bytes
+    return _traffic_by_link.get(link_name, _LinkTraffic()).slow_response_byte_count
 
 
 class Sockets:
@@ -106,7 +106,9 @@ class Sockets:
 
         `seconds` counts from the first byte, so a round trip or a long poll does not matter.
         """
-        fitting = int(size / max(seconds / SLOW_RESPONSE_SECONDS, 1 / _GROWTH_MAX))
+        fitting = int(
+            size / max(seconds / SLOW_RESPONSE_SECONDS, 1 / _FETCH_SIZE_GROWTH_FACTOR_MAX)
+        )
         if seconds > SLOW_RESPONSE_SECONDS or fitting > self.response_bytes:
             self.response_bytes = max(fitting, RESPONSE_BYTES_MIN)
 
@@ -147,7 +149,9 @@ class ReadOnlyNetwork(SocketNetwork):
         except UnicodeError as error:
             raise socket.gaierror from error
         except TimeoutError:
-            if 2 * timeout_ms > QUEUED_MS_MAX or not self._sockets.traffic.was_busy(timeout_ms):
+            if 2 * timeout_ms > BUSY_NETWORK_WAIT_MS_MAX or not self._sockets.traffic.was_busy(
+                timeout_ms
+            ):
                 raise
         return self.connect(host, port, 2 * timeout_ms)
 
@@ -193,8 +197,8 @@ class _ReadOnlyTransport(SocketTransport):
             view, now_seconds = view[count:], monotonic()
             first_seconds = min(first_seconds, now_seconds)
             if (seconds := now_seconds - first_seconds) > SLOW_RESPONSE_SECONDS:
-                traffic.slow_bytes += count
-                traffic.arrived_seconds = now_seconds
+                traffic.slow_response_byte_count += count
+                traffic.last_arrival_seconds = now_seconds
         sockets.note_response(size, seconds)
         return data
 
@@ -205,7 +209,7 @@ class _ReadOnlyTransport(SocketTransport):
                 return operation()
             except TimeoutError:
                 waited_ms += self._timeout_ms
-                if waited_ms >= QUEUED_MS_MAX or not self._sockets.traffic.was_busy(
+                if waited_ms >= BUSY_NETWORK_WAIT_MS_MAX or not self._sockets.traffic.was_busy(
                     self._timeout_ms
                 ):
                     raise

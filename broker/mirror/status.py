@@ -176,13 +176,16 @@ def visible_status(call: AdminCall, status: LinkStatus) -> LinkStatus:
     The texts of differences and the list of clients can mention any topic or group. They are
     returned only to a caller who may describe all topics and groups.
     """
-    topics = tuple(topic for topic in status.topics if call.may_see(topic.name))
+    topics = tuple(topic for topic in status.topics if call.may_see_topic(topic.name))
     groups = [client.name for client in status.clients or () if client.kind == "group"]
     groups += _difference_names(status, OFFSETS)
     if (
         len(topics) == len(status.topics)
         and all(
-            map(call.may_see, ["*", *status.skipped_topics, *_difference_names(status, TOPICS)])
+            map(
+                call.may_see_topic,
+                ["*", *status.skipped_topics, *_difference_names(status, TOPICS)],
+            )
         )
         and all(map(call.may_see_group, ["*", *groups]))
     ):
@@ -219,7 +222,7 @@ def link_problems(
         topics = named("topic", [topic.name for topic in stopped])
         cause = f"the mirror '{name}' has stopped {topics}: {stopped[0].reason}"
         yield Problem.with_steps(
-            ProblemKind.MIRROR_STOPPED, cause, *_stopped_steps(name, stopped[0])
+            ProblemKind.MIRROR_STOPPED, cause, *_remedy_steps_for_stopped_copy(name, stopped[0])
         )
     following = [copy for copy in status.copies if copy.state != STOPPED]
     lag_ms = max((copy.lag_ms or 0 for copy in following), default=0)
@@ -244,7 +247,7 @@ def link_problems(
     yield Problem.with_steps(ProblemKind.MIRROR_BEHIND, f"the mirror '{name}' {cause}", step)
 
 
-def _stopped_steps(link: str, topic: TopicStatus) -> list[Step]:
+def _remedy_steps_for_stopped_copy(link: str, topic: TopicStatus) -> list[Step]:
     """Return the steps that an operator can take for a stopped copy.
 
     None of them deletes its records.

@@ -26,7 +26,7 @@ from ottla.core.system.operating_system import set_process_name, thread_count
 from ottla.tools.local.launcher import READY
 from storage.process.dataclass_cache import cached_dataclasses
 
-_MODULES: Final = (
+_PRELOADED_MODULES: Final = (
     "uvloop",
     "broker.node.node",
     "broker.node.roles.broker",
@@ -57,7 +57,7 @@ def prepare_to_fork(*, rare_handlers: bool = True) -> None:
 def _load_server(*, rare_handlers: bool = True) -> None:
     """Import the server once, so that the forked nodes need not import it."""
     with cached_dataclasses("node"):
-        for name in _MODULES:
+        for name in _PRELOADED_MODULES:
             import_module(name)
         from broker.api.handlers import load_all
     for name in _LAZILY_IMPORTED_MODULES:

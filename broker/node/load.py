@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from broker.api.network.client_times import NAME_CHARACTERS_MAX, ClientTimes
+from broker.api.network.client_times import NAME_CHARACTERS_MAX, LoopTimeByClient
 from ottla.core.health.load import WINDOW_SECONDS, BrokerLoad, ClientLoad
 from ottla.core.system.operating_system import PROCESS_FOLDER
 from storage.process.measures import LoopLag
@@ -86,7 +86,7 @@ class LoadWatch:
     A report covers the periods of the last minute and the current period.
     """
 
-    def __init__(self, read: Callable[[], CpuSample], times: ClientTimes) -> None:
+    def __init__(self, read: Callable[[], CpuSample], times: LoopTimeByClient) -> None:
         self._read, self._times = read, times
         periods = WINDOW_SECONDS // PERIOD_SECONDS
         self._readings = deque([read()], periods + 1)

@@ -26,12 +26,12 @@ from broker.server.settings import NodeSettings
 from broker.server.settings.addresses import bound_addresses, hosts_overlap
 from broker.server.settings.check import validate
 from broker.settings.declared import values
-from broker.settings.loading import LoadedSettings, with_values
+from broker.settings.loading import LoadedSettings, override_with_values
 from ottla.core.errors import ConfigError
 from storage.names import parse_folder
 
 BROKERS_MAX: Final = 256
-ID_STEP: Final = 1_000
+NODE_ID_SPACING: Final = 1_000
 
 _LISTENER_SETTINGS: Final = ("listeners", "advertised.listeners")
 _ADDRESS_SETTINGS: Final = ("internal.listener", "advertised.internal.listener", "http.listener")
@@ -50,8 +50,10 @@ def derive_broker_settings(
         raise ConfigError(f"--brokers must be between 1 and {BROKERS_MAX}, not {count}")
     if not node.settings.identity.is_broker:
         raise ConfigError("--brokers needs the role broker in process.roles")
-    if node.settings.node_id + ID_STEP * (count - 1) >= 2**31:
-        raise ConfigError(f"node.id is too high for {count} brokers; choose one below {ID_STEP}")
+    if node.settings.node_id + NODE_ID_SPACING * (count - 1) >= 2**31:
+        raise ConfigError(
+            f"node.id is too high for {count} brokers; choose one below {NODE_ID_SPACING}"
+        )
     validate(node.settings)
     brokers = [_settings_of_broker(node, number) for number in range(count)]
     for broker in brokers:
@@ -64,7 +66,7 @@ def _settings_of_broker(
     node: LoadedSettings[NodeSettings], number: int
 ) -> LoadedSettings[NodeSettings]:
     base_values = values(node.settings)
-    node_id = node.settings.node_id + ID_STEP * number
+    node_id = node.settings.node_id + NODE_ID_SPACING * number
     overrides: dict[str, Any] = {}
     if not base_values["broker.rack"]:
         # Brokers of one machine share a rack. It is not named after the host, because a container's
@@ -87,15 +89,13 @@ def _settings_of_broker(
             overrides[name] = (
                 base_values[name] if stem.startswith("/dev/") else f"{stem}.{node_id}{suffix}"
             )
-    settings = with_values(node.settings, overrides)
+    settings = override_with_values(node.settings, overrides)
     # Further brokers ignore the controller's settings. The first node uses them or warns about
     # them.
     if number:
-        settings = with_values(settings, {"settings.shared": True})
-    if number == 1 and node.settings.node_id >= ID_STEP:
-        remark = (
-            f"--brokers adds multiples of {ID_STEP} to node.id: no other node may have such an id"
-        )
+        settings = override_with_values(settings, {"settings.shared": True})
+    if number == 1 and node.settings.node_id >= NODE_ID_SPACING:
+        remark = f"--brokers adds multiples of {NODE_ID_SPACING} to node.id: no other node may have such an id"
         settings = replace(settings, remarks=(*settings.remarks, remark))
     return replace(
         node, settings=settings, sources={**node.sources, **dict.fromkeys(overrides, "--brokers")}
@@ -133,7 +133,7 @@ def check_no_broker_is_left_out(brokers: Sequence[NodeSettings]) -> None:
     }
     if left_out and first.identity.is_broker:
         node_id = max(left_out)
-        count = max((node_id - first.node_id) // ID_STEP + 1, len(brokers))
+        count = max((node_id - first.node_id) // NODE_ID_SPACING + 1, len(brokers))
         raise ConfigError(
             f"{left_out[node_id]} has replicas of broker {node_id}, which would not run: start "
             f"with --brokers {count}, and run 'ottla broker drain {node_id}' before you lower the "

@@ -45,7 +45,7 @@ resized.
 RESERVE_BYTES_MAX: Final = 256 * MIB
 FREE_CACHES_INTERVAL_MS: Final = 2_000
 TRIM_INTERVAL_MS: Final = 10_000
-TRIM_BYTES: Final = 4 * MIB
+TRIM_AFTER_GROWTH_BYTES: Final = 4 * MIB
 """The node *trims*, that is, returns freed memory to the operating system, if the process has grown
 by this much since the last trim.
 """
@@ -55,11 +55,11 @@ FULL_GC_INTERVAL_MS: Final = 60_000
 Python starts a full collection only after enough new objects, which takes hours in a quiet node.
 But a closed TLS connection is a reference cycle with few objects and half a MiB of buffers.
 """
-FULL_GC_TIME_DIVISOR: Final = 500
+RUN_TIME_TO_FULL_GC_RATIO: Final = 500
 """Limits full collections to 1/500 of the node's running time, or 1/50 while memory is short."""
 
 
-class Clients(Protocol):
+class ClientServer(Protocol):
     """The methods of broker.api.network.listener.Server that the memory watch calls.
 
     `fit_to_memory` adapts the buffer limits to the free memory. `shed` closes connections to free
@@ -77,7 +77,7 @@ class MemoryWatch:
         self._settings = settings
         self._budget = budget
         self._clock = clock
-        self.clients: Clients | None = None
+        self.clients: ClientServer | None = None
         self._container: tuple[memory_use.Cgroup, int] | None = None
         self._children: list[int] = []
         self._limit_bytes = UNLIMITED
@@ -122,14 +122,17 @@ class MemoryWatch:
         if budget.free_bytes < enough_bytes and now_ms >= self._free_caches_ms:
             self._free_caches_ms = now_ms + FREE_CACHES_INTERVAL_MS
             budget.free_caches()
-            self._collect_garbage(self._last_gc_duration_ms * FULL_GC_TIME_DIVISOR // 10)
+            self._collect_garbage(self._last_gc_duration_ms * RUN_TIME_TO_FULL_GC_RATIO // 10)
             await self._trim()
         elif now_ms >= self._trim_ms:
             self._trim_ms = now_ms + TRIM_INTERVAL_MS
             self._collect_garbage(
-                max(FULL_GC_INTERVAL_MS, self._last_gc_duration_ms * FULL_GC_TIME_DIVISOR)
+                max(FULL_GC_INTERVAL_MS, self._last_gc_duration_ms * RUN_TIME_TO_FULL_GC_RATIO)
             )
-            if memory_use.process_bytes(os.getpid()) > self._trimmed_bytes + TRIM_BYTES:
+            if (
+                memory_use.process_bytes(os.getpid())
+                > self._trimmed_bytes + TRIM_AFTER_GROWTH_BYTES
+            ):
                 await self._trim()
         budget.is_short = budget.free_bytes < enough_bytes
         if budget.is_short:

@@ -17,7 +17,7 @@ from broker.http.readiness import ProblemLog, health_routes
 from broker.http.server import HttpServer
 from broker.node.replaced_files import ReplacedFiles
 from broker.node.roles.parts import STOPPING_STAGE, NodeParts
-from broker.node.systemd import ServiceState
+from broker.node.systemd import ServiceManagerReporter
 from broker.rpc.server import GrpcServer
 from broker.rpc.tls import NodeTls, node_tls
 from broker.server.settings import NodeSettings
@@ -103,7 +103,7 @@ class Node:
                 logger.error("another failure came with it", exc_info=others)
             raise _first_config_error(config_errors) from None
 
-    async def report(self, service: ServiceState) -> None:
+    async def report(self, service: ServiceManagerReporter) -> None:
         """Report the node's status to the service manager (systemd) until cancelled."""
         readiness = self._parts.readiness
         while True:

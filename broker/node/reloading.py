@@ -19,7 +19,7 @@ from broker.api import resolved
 from broker.server.settings import NodeSettings
 from broker.server.settings.check import validate
 from broker.settings.declared import values
-from broker.settings.loading import with_values
+from broker.settings.loading import override_with_values
 from ottla.core.configs import broker_configs
 from ottla.core.errors import ConfigError
 from storage.process.setting_fields import LISTENER_PREFIX
@@ -87,12 +87,14 @@ def reload_settings(running: NodeSettings, read: Callable[[], NodeSettings]) -> 
         logger.warning(
             "these changes need a restart: %s", _join_sorted(changed - RELOADABLE_SETTINGS)
         )
-    return with_values(running, {name: after[name] for name in changed & RELOADABLE_SETTINGS})
+    return override_with_values(
+        running, {name: after[name] for name in changed & RELOADABLE_SETTINGS}
+    )
 
 
 def _all_values(settings: NodeSettings) -> dict[str, Any]:
     by_name = dict(values(settings))
-    for listener, overrides in settings.of_listeners.items():
+    for listener, overrides in settings.listener_overrides.items():
         by_name |= {
             f"{LISTENER_PREFIX}{listener.lower()}.{name}": overrides[name] for name in overrides
         }

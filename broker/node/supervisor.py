@@ -81,7 +81,7 @@ class Supervisor:
         self._pipe = os.pipe()
         self._pid = os.getpid()
         self._notify = notify
-        self._reports = socket.socketpair(type=socket.SOCK_DGRAM)
+        self._status_sockets = socket.socketpair(type=socket.SOCK_DGRAM)
         self._unready = set(node_ids)
         self._has_started = False
         self._has_reloaded = False
@@ -127,7 +127,7 @@ class Supervisor:
 
     def _relay_reports(self) -> None:
         with contextlib.suppress(BlockingIOError):
-            while report := self._reports[0].recv(4096, socket.MSG_DONTWAIT):
+            while report := self._status_sockets[0].recv(4096, socket.MSG_DONTWAIT):
                 node_id, *lines = report.decode().split("\n")
                 for line in lines:
                     self._relay(int(node_id), line)
@@ -146,7 +146,7 @@ class Supervisor:
     def _report(self, node_id: int, lines: str) -> bool:
         """Send a broker's status lines to the supervisor. Runs in the broker's process."""
         try:
-            self._reports[1].send(
+            self._status_sockets[1].send(
                 f"{node_id}\n{lines}".encode(errors="replace"), socket.MSG_DONTWAIT
             )
             if os.getppid() == self._pid:
@@ -173,9 +173,9 @@ class Supervisor:
         os.dup2(self._pipe[0], 0)
         for descriptor in self._pipe:
             os.close(descriptor)
-        self._reports[0].close()
+        self._status_sockets[0].close()
         if self._notify is None:
-            self._reports[1].close()
+            self._status_sockets[1].close()
         set_process_name(f"ottla-{broker.node_id}")
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {*_SIGNALS} - {signal.SIGHUP})

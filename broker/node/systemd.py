@@ -22,7 +22,7 @@ from ottla.core.text.redaction import without_secrets
 READY: Final = "READY=1"
 STOPPING: Final = "STOPPING=1"
 CONTROLLER_WAIT_SECONDS: Final = 5.0
-EXTEND_SECONDS: Final = 90.0
+TIMEOUT_EXTENSION_SECONDS: Final = 90.0
 START_SECONDS_MAX: Final = 6 * 3600.0
 """After this time, the node stops extending its start timeout, so that systemd ends a start that
 hangs.
@@ -63,7 +63,7 @@ def extend_timeout_message(seconds: float) -> str:
     return f"EXTEND_TIMEOUT_USEC={int(seconds * 1e6)}"
 
 
-class ServiceState:
+class ServiceManagerReporter:
     """Decides which messages to send to the service manager.
 
     Times are monotonic seconds. If a message could not be sent, the next `update` sends it again.
@@ -95,7 +95,7 @@ class ServiceState:
         if self._has_started:
             self.is_ready = self._notify(READY)
         elif self._extend_at <= now < self._began + START_SECONDS_MAX:
-            self._notify(extend_timeout_message(EXTEND_SECONDS))
+            self._notify(extend_timeout_message(TIMEOUT_EXTENSION_SECONDS))
             self._extend_at = now + _EXTEND_PAUSE_SECONDS
 
     def begin_reload(self) -> None:

@@ -14,7 +14,7 @@ from typing import Final, Generic, TypeVar
 
 T = TypeVar("T")
 
-TOLERATED_SURPLUS: Final = 2
+EVICTION_MARGIN_ITEMS: Final = 2
 """An item is evicted for a newcomer only if its owner has more than this many items above the
 newcomer's count. Without this margin, owners with equal needs would keep evicting each other's
 items.
@@ -71,7 +71,7 @@ class ItemsByOwner(Generic[T]):
         """Return the item to evict so that `owner` can add one: the oldest item of the largest
         owner. Returns None if `owner` already has about as many items as the largest owner.
         """
-        if self._count_max <= len(self._items.get(owner, ())) + TOLERATED_SURPLUS:
+        if self._count_max <= len(self._items.get(owner, ())) + EVICTION_MARGIN_ITEMS:
             return None
         return next(iter(self.items_of_largest_owner()))
 

@@ -18,11 +18,11 @@ from broker.generated.repair_pb2 import DAMAGED, EMPTY, UNAVAILABLE, Copy
 from broker.repair.copies import extract_copy, has_given_up, is_compaction_gap
 from broker.repair.originals import OriginalBatchSearch
 from broker.repair.sources import (
-    ARCHIVE,
+    ARCHIVE_SOURCE_ID,
     NO_RESPONSE_REASON,
     RepairSources,
     SourceResponses,
-    compacted_of,
+    compaction_progress_of,
     find_original_batches,
     source_name,
 )
@@ -161,7 +161,7 @@ class RepairAttempt:
         source, proven = found
         if (written := await restore(log, blocks, proven)) is None:
             raise RangeChanged
-        self._counts.from_archive += source == ARCHIVE
+        self._counts.from_archive += source == ARCHIVE_SOURCE_ID
         self._note_repaired(
             written.base_offset, written.end_offset, written.size, source_name(source)
         )
@@ -238,10 +238,10 @@ class RepairAttempt:
                 raise RangeChanged
             batches = completed
         self._check_unchanged()
-        is_loss = self._is_loss(base_offset, end_offset, batches)
+        is_loss = self._would_lose_records(base_offset, end_offset, batches)
         for _, offset, copy in pieces:
             if copy.outcome != EMPTY:
-                log.deletions.note_repair(compacted_of(copy), offset, copy.end_offset)
+                log.deletions.note_repair(compaction_progress_of(copy), offset, copy.end_offset)
         await self._write(base_offset, end_offset, batches, keeps_bytes=is_loss)
         sources = sorted({source for source, _, _ in pieces})
         names = " and ".join(map(source_name, sources))
@@ -253,10 +253,10 @@ class RepairAttempt:
                 names,
             )
         else:
-            self._counts.from_archive += ARCHIVE in sources
+            self._counts.from_archive += ARCHIVE_SOURCE_ID in sources
             self._note_repaired(base_offset, end_offset, len(batches), names)
 
-    def _is_loss(self, base_offset: int, end_offset: int, batches: bytes) -> bool:
+    def _would_lose_records(self, base_offset: int, end_offset: int, batches: bytes) -> bool:
         """Whether the pieces lack records that the damaged range may have had.
 
         A source that copied its log from a compacted log cannot tell whether a gap in the offsets

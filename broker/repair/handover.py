@@ -35,14 +35,14 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-CHECK_BYTES: Final = 4 << 20
+BYTES_PER_LOG_CHECK: Final = 4 << 20
 CONCURRENT_CALLS_MAX: Final = 4
 RETRY_MS: Final = 500
 STALLED_MS_MAX: Final = 60_000
 """After this time without progress, the handover ends, and the log's folder is kept under a name
 that ends in `-stray`.
 """
-CHECK_VALID_MS: Final = 10_000
+LEADER_LOG_CHECK_VALID_MS: Final = 10_000
 """How long the leader's check stays valid. An outdated follower asks once a second."""
 
 
@@ -111,7 +111,7 @@ async def serve_handover(
     log = replica.usable_log
     if request.HasField("unchecked"):
         end_offset = log.written_end_offset
-        offset, _ = await check_piece(log, request.unchecked.base_offset, CHECK_BYTES)
+        offset, _ = await check_piece(log, request.unchecked.base_offset, BYTES_PER_LOG_CHECK)
         is_done = offset >= end_offset
         return HandOverProgress(checked_offset=request.unchecked.end_offset if is_done else offset)
     offsets = range(log.log_end_offset)
@@ -149,9 +149,9 @@ class LeaderLogChecks:
             async with self._reading:
                 offset = log.log_start_offset
                 while offset < min(log.deletions.removed.end_offset, log.written_end_offset):
-                    offset, size = await check_piece(log, offset, CHECK_BYTES)
+                    offset, size = await check_piece(log, offset, BYTES_PER_LOG_CHECK)
                     if not size:
                         await asyncio.sleep(RETRY_MS / 1000)
             self._is_checked[log] = True
-            await asyncio.sleep(CHECK_VALID_MS / 1000)
+            await asyncio.sleep(LEADER_LOG_CHECK_VALID_MS / 1000)
         del self._is_checked[log]

@@ -14,7 +14,7 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.repair_pb2 import DAMAGED, UNAVAILABLE
-from broker.repair.sources import ARCHIVE, RepairSources
+from broker.repair.sources import ARCHIVE_SOURCE_ID, RepairSources
 
 if TYPE_CHECKING:
     from storage.damage.log_damage import Damage
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 RESPONSE_TIMEOUT_MS: Final = 1_000
 """The wait for one response, so that a source that hangs does not delay other ways to repair."""
-SURPLUS_BYTES_MAX: Final = 1 << 20
+UNWANTED_READ_BYTES_MAX: Final = 1 << 20
 """How many unwanted bytes are read from a source.
 
 It may still have batches, before the wanted ones, that compaction has removed from the damaged log.
@@ -61,7 +61,7 @@ class OriginalBatchSearch:
         async with asyncio.TaskGroup() as group:
             tasks += [group.create_task(query_source(broker_id)) for broker_id in brokers]
         if not results and self._sources.has_archive:
-            await query_source(ARCHIVE)
+            await query_source(ARCHIVE_SOURCE_ID)
         return results[0] if results else None
 
     async def _fetch_verified_blocks(self, source: int) -> bytes | None:
@@ -72,7 +72,7 @@ class OriginalBatchSearch:
         still has a valid CRC, so it may lie outside the parts known to be damaged.
         """
         blocks = self._blocks
-        for parts in (blocks.parts, [blocks.differing]):
+        for parts in (blocks.parts, [blocks.mismatching_range]):
             copies = [(part, await self._fetch_batches(source, part)) for part in parts]
             if (proven := await asyncio.to_thread(blocks.proven, copies)) is not None:
                 return proven
@@ -82,7 +82,7 @@ class OriginalBatchSearch:
         """Return the source's last bytes in `part`, at most its size. Raises TimeoutError."""
         batches, offset = bytearray(), part.base_offset
         wait = None if source in self._responsive else RESPONSE_TIMEOUT_MS / 1000
-        while offset < part.end_offset and len(batches) < part.size + SURPLUS_BYTES_MAX:
+        while offset < part.end_offset and len(batches) < part.size + UNWANTED_READ_BYTES_MAX:
             async with asyncio.timeout(wait):
                 copy = await self._sources.read_unverified(
                     source, self._log, offset, part.end_offset

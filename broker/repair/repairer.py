@@ -36,7 +36,7 @@ logger = logging.getLogger(__name__)
 
 PAUSE_MS_MIN: Final = 100
 PAUSE_MS_MAX: Final = 10_000
-BUSY_MS_MAX: Final = 10_000
+COMPACTION_WAIT_MS_MAX: Final = 10_000
 """How long `repair_now` waits for a log that compaction rewrites."""
 
 
@@ -146,7 +146,7 @@ class Repairer:
             try:
                 failure = await self._attempt(replica, log, damage, None, given_up, former_replica)
             except RangeChanged:
-                if (busy_ms := busy_ms + PAUSE_MS_MIN) > BUSY_MS_MAX:
+                if (busy_ms := busy_ms + PAUSE_MS_MIN) > COMPACTION_WAIT_MS_MAX:
                     message = f"the log of {log.topic}-{log.partition} is busy: try again"
                     raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, message) from None
                 await asyncio.sleep(PAUSE_MS_MIN / 1000)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from broker.generated.repair_pb2 import INTACT, UNAVAILABLE, Copy, Read
 from broker.repair.copies import best_copy, missing_copy
 from broker.repair.log_source import PIECE_BYTES
-from storage.names import STRAY_ENDING
+from storage.names import STRAY_FOLDER_SUFFIX
 from storage.repair.set_aside import intact_batches, set_aside_folders
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ class SetAsideSource:
         if headers[0].base_offset > read.base_offset:
             return missing_copy(headers[0].base_offset)
         outcome = UNAVAILABLE
-        if folder.endswith(STRAY_ENDING) and (whole := _uncompacted_prefix(headers)):
+        if folder.endswith(STRAY_FOLDER_SUFFIX) and (whole := _uncompacted_prefix(headers)):
             outcome, headers = INTACT, whole
         batches = bytes(data[: sum(header.size for header in headers)])
         return Copy(

@@ -41,9 +41,9 @@ if TYPE_CHECKING:
     from storage.damage.log_damage import Damage
     from storage.log.log import Log
 
-ARCHIVE: Final = -1
-SET_ASIDE: Final = -2
-"""ARCHIVE and SET_ASIDE are the source ids of the archive and of all set-aside folders. Every other
+ARCHIVE_SOURCE_ID: Final = -1
+SET_ASIDE_SOURCE_ID: Final = -2
+"""ARCHIVE and SET_ASIDE_SOURCE_ID are the source ids of the archive and of all set-aside folders. Every other
 source id is a broker id.
 """
 REPLICA_TIMEOUT_MS: Final = 10_000
@@ -51,7 +51,7 @@ ARCHIVE_TIMEOUT_MS: Final = 60_000
 ARCHIVE_QUERY_DELAY_MS: Final = 1_000
 """The archive is asked when no replica has the piece, or none has sent it in this time."""
 NO_RESPONSE_REASON: Final = "does not respond"
-COMPACTED_DIFFERENTLY: Final = "has a copy that is compacted differently"
+COMPACTED_DIFFERENTLY_REASON: Final = "has a copy that is compacted differently"
 
 
 def is_broker(source: int) -> bool:
@@ -59,9 +59,9 @@ def is_broker(source: int) -> bool:
 
 
 def source_name(source: int) -> str:
-    if source == SET_ASIDE:
+    if source == SET_ASIDE_SOURCE_ID:
         return "a folder that is set aside"
-    return "the archive" if source == ARCHIVE else f"broker {source}"
+    return "the archive" if source == ARCHIVE_SOURCE_ID else f"broker {source}"
 
 
 @dataclass(slots=True)
@@ -101,7 +101,7 @@ class SourceResponses:
         ]
         return bool(refused) and all(
             min(copy.removed_offset, copy.end_offset) > reached
-            or (copy.reason == COMPACTED_DIFFERENTLY and not log.config.compacts)
+            or (copy.reason == COMPACTED_DIFFERENTLY_REASON and not log.config.compacts)
             for copy in refused
         )
 
@@ -185,11 +185,11 @@ class RepairSources:
         async with asyncio.TaskGroup() as group:
             tasks += [group.create_task(query_source(broker_id, [])) for broker_id in brokers]
             if self._archive is not None:
-                tasks.append(group.create_task(query_source(ARCHIVE, [*tasks])))
-        if responses.best(waits=False) is None and SET_ASIDE not in distrusted:
+                tasks.append(group.create_task(query_source(ARCHIVE_SOURCE_ID, [*tasks])))
+        if responses.best(waits=False) is None and SET_ASIDE_SOURCE_ID not in distrusted:
             copy = await self._read_set_aside(log, read, damage)
             if copy.outcome != MISSING or copy.end_offset < end_offset:
-                responses.copies[SET_ASIDE] = copy
+                responses.copies[SET_ASIDE_SOURCE_ID] = copy
         deciding = responses.sources_with_outcome(INTACT)[-1:] or responses.copies
         offsets = (responses.copies[source].end_offset for source in deciding)
         responses.end_offset = min(offsets, default=end_offset)
@@ -239,7 +239,7 @@ class RepairSources:
 
     async def _read(self, source: int, log: Log, read: Read, *, allows_gaps: bool) -> Copy:
         try:
-            if source == ARCHIVE and self._archive is not None:
+            if source == ARCHIVE_SOURCE_ID and self._archive is not None:
                 from broker.repair.archive_source import read_archived
 
                 restore = self._metadata.state.restores.get(log.topic_id)
@@ -285,17 +285,19 @@ async def _vet_copy(copy: Copy, read: Read, log: Log, damage: Damage) -> Copy:
         )
     if is_unproven:
         return Copy(outcome=UNAVAILABLE, end_offset=copy.end_offset, reason=copy.reason)
-    if not log.rewrites.compacted.accepts(compacted_of(copy), read.base_offset, copy.end_offset):
+    if not log.rewrites.compacted.accepts(
+        compaction_progress_of(copy), read.base_offset, copy.end_offset
+    ):
         return Copy(
             outcome=UNAVAILABLE,
             end_offset=copy.end_offset,
             removed_offset=copy.removed_offset,
-            reason=COMPACTED_DIFFERENTLY,
+            reason=COMPACTED_DIFFERENTLY_REASON,
         )
     return copy
 
 
-def compacted_of(copy: Copy) -> CompactionProgress:
+def compaction_progress_of(copy: Copy) -> CompactionProgress:
     return CompactionProgress(copy.clean_offset, copy.removed_offset)
 
 

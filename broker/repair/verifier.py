@@ -52,11 +52,11 @@ CONCURRENT_VERIFICATIONS_MAX: Final = 8
 PIECE_BYTES: Final = 4 << 20
 PAUSE_MS_MIN: Final = 100
 PAUSE_MS_MAX: Final = 2_000
-REMOVALS_MAX: Final = 250
+REPLICA_REMOVALS_PER_COMMAND_MAX: Final = 250
 """The most removals in one command."""
 FAILURES_BEFORE_REPORT: Final = 5
 """A proof that fails so many times in a row is reported. The attempts take about two seconds."""
-FAILURE_LENGTH_MAX: Final = 200
+FAILURE_TEXT_LENGTH_MAX: Final = 200
 
 
 class MoveVerifier:
@@ -111,7 +111,7 @@ class MoveVerifier:
             async with asyncio.TaskGroup() as self._group:
                 for info in self._metadata.state.partitions():
                     self._track_partition(info)
-                await self._send_proofs()
+                await self._report_verified_replicas()
         finally:
             unsubscribe()
 
@@ -177,7 +177,7 @@ class MoveVerifier:
             logger.warning("%s: the proof for a move keeps failing: %s", name, error)
         if count >= FAILURES_BEFORE_REPORT and finalized_level(state) >= Level.MOVES_IN_STEPS:
             needed = self.needed.setdefault((info.topic_id, info.index), NeededReplicas())
-            needed.failure = str(error)[:FAILURE_LENGTH_MAX] or type(error).__name__
+            needed.failure = str(error)[:FAILURE_TEXT_LENGTH_MAX] or type(error).__name__
 
     async def _verify_once(self, replica: Partition, info: PartitionMetadata) -> None:
         replica.serving.check_leader(
@@ -185,7 +185,7 @@ class MoveVerifier:
         )  # otherwise this broker's own log is in doubt
         key, log = (info.topic_id, info.index), replica.usable_log
         leaving = releasable_replicas(self._metadata.state, info)
-        offsets = await self._offsets_of_others(log, info)
+        offsets = await self._query_other_replica_offsets(log, info)
         end_offset = max(
             offsets[replica_id].end_offset if replica_id in offsets else log.log_end_offset
             for replica_id in leaving
@@ -218,7 +218,9 @@ class MoveVerifier:
             )
             self._has_proofs.set()
 
-    async def _offsets_of_others(self, log: Log, info: PartitionMetadata) -> dict[int, Offsets]:
+    async def _query_other_replica_offsets(
+        self, log: Log, info: PartitionMetadata
+    ) -> dict[int, Offsets]:
         """Return the offsets of each other replica that responds, by broker id.
 
         A replica that has lost its directory is not asked, since it knows nothing.
@@ -302,11 +304,11 @@ class MoveVerifier:
             is_damage=True,
         )
 
-    async def _send_proofs(self) -> None:
+    async def _report_verified_replicas(self) -> None:
         while True:
             await self._has_proofs.wait()
             self._has_proofs.clear()
-            while keys := [*islice(self._proofs, REMOVALS_MAX)]:
+            while keys := [*islice(self._proofs, REPLICA_REMOVALS_PER_COMMAND_MAX)]:
                 with contextlib.suppress(
                     ProtocolError
                 ):  # `_verify_until_released` repeats the proof

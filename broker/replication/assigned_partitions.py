@@ -48,7 +48,7 @@ compacted."""
 
 REPLICAS_PER_GC_FREEZE: Final = 100
 """`gc.freeze` runs after this many new replicas, to keep garbage collections short."""
-UPDATES_PER_REMOVAL: Final = 10
+REMOVAL_COST_IN_UPDATES: Final = 10
 """An event loop turn updates a limited number of replicas. A removal, being slow, counts as this
 many updates."""
 WORK_UNITS_PER_STEP: Final = 2_000
@@ -136,7 +136,7 @@ class AssignedPartitions:
         if finalized_level(state) >= Level.USED_LOGS:
             self._logs.track_used_logs()
         self._is_applying_delta = True
-        self.opening.note_busy()
+        self.opening.note_work_pending()
         if delta.configs or delta.snapshot:
             self._log_configs.clear()
         if delta.brokers or delta.snapshot:
@@ -204,7 +204,7 @@ class AssignedPartitions:
             for key in [*islice(waiting, max(budget, 0))]:
                 was_here = key in self.partitions
                 self._update(key)
-                budget -= UPDATES_PER_REMOVAL if was_here and key not in self.partitions else 1
+                budget -= REMOVAL_COST_IN_UPDATES if was_here and key not in self.partitions else 1
                 if budget <= 0:
                     break
             if waiting:
@@ -257,7 +257,7 @@ class AssignedPartitions:
             partition.missed_markers.waiting = tuple(missed.get(info.index, {}).values())
             with contextlib.suppress(ProtocolError):  # the next append tries again
                 partition.missed_markers.write(partition)
-        self._update_following(partition, info)
+        self._start_or_stop_following(partition, info)
         self.replica_logs.on_metadata(partition.topic, info)
 
     def resume(self, replica: Partition) -> None:
@@ -306,7 +306,7 @@ class AssignedPartitions:
         if partition.machine.min_insync_replicas != min_insync:
             partition.set_min_insync_replicas(min_insync)
 
-    def _update_following(self, partition: Partition, info: PartitionMetadata) -> None:
+    def _start_or_stop_following(self, partition: Partition, info: PartitionMetadata) -> None:
         """Start or stop replicating the partition from its leader. Only a follower replicates, and
         only while it is not suspended (see `resume`)."""
         follows = partition.machine.role is Role.FOLLOWER and not partition.machine.is_suspended
@@ -404,9 +404,9 @@ class AssignedPartitions:
         is_registered = broker is not None and broker.broker_epoch == self._controller.broker_epoch
         is_behind = self._is_applying_delta or self._has_queued_updates.is_set()
         if is_behind or self.replica_logs.has_queued:
-            self.opening.note_busy()
+            self.opening.note_work_pending()
         else:
-            self.opening.note_settled(is_registered=is_registered)
+            self.opening.note_all_work_done(is_registered=is_registered)
 
     def _queue_deleted(self) -> Steps[None]:
         """Queue the replicas of deleted topics for removal.

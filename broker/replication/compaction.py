@@ -41,7 +41,7 @@ from broker.control.metadata_cache import MetadataCache
 from broker.replication.feed import ReplicaFeed
 from broker.replication.state.partition_machine import PartitionMachine
 from controller.metadata.rules import finalized_level
-from controller.partitions.remedies import emptying_steps, start_or_remove
+from controller.partitions.remedies import emptying_steps, start_or_remove_steps
 from ottla.core.clock import Clock
 from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.remedies import brokers_text
@@ -53,7 +53,7 @@ from storage.manifest.deletions import KEEP_ALL, DeletionLimits, RemovedDeletion
 if TYPE_CHECKING:
     from storage.log.log import Log
 
-INTERRUPTION_MS_MAX: Final = 600_000
+DISCONNECTED_FOLLOWER_WAIT_MS: Final = 600_000
 """If a follower disconnects while copying a log, the leader keeps tombstones for it up to this
 long, so that the follower can resume its copy."""
 
@@ -103,7 +103,7 @@ def can_continue_log(log: Log, source: RemovedDeletions) -> bool:
     """
     deletions = log.deletions
     if log.log_end_offset >= source.end_offset:
-        deletions.note_complete_from(log.log_end_offset)
+        deletions.note_no_deletions_missing_from(log.log_end_offset)
     elif log.size_bytes or len(log.producers):
         return not is_outdated(log.log_end_offset, deletions.removed, source)
     else:
@@ -151,7 +151,7 @@ class CompactionContext:
         )
         state = self.metadata.state
         if down := {broker_id for broker_id in brokers if not state.is_active(broker_id)}:
-            steps = start_or_remove(state, down)
+            steps = start_or_remove_steps(state, down)
         else:
             # A replica that has just returned or was just added has not been compacted yet.
             text = f"look for failed compactions in the log of {brokers_text(brokers)}"
@@ -206,7 +206,9 @@ class ReplicaCompaction:
     def on_report(self, follower_id: int, report: CompactionReport) -> None:
         self._reports[follower_id] = report
 
-    def on_limits(self, limits: DeletionLimits, send: Callable[[CompactionReport], None]) -> None:
+    def on_deletion_limits(
+        self, limits: DeletionLimits, send: Callable[[CompactionReport], None]
+    ) -> None:
         """On a follower, store the leader's `limits` on removing tombstones and markers.
 
         `exchange` later calls `send` to report this follower's compaction progress to the leader.
@@ -275,7 +277,7 @@ class ReplicaCompaction:
             self._send(own_report)
         return self._limits
 
-    def next_exchange_ms(self, log: Log | None) -> int:
+    def next_progress_exchange_ms(self, log: Log | None) -> int:
         """Return the wall time from which `exchange` must be repeated, even without
         another event."""
         if log is None or not (log.config.compacts and log.health.usable):
@@ -297,17 +299,19 @@ class ReplicaCompaction:
             follower_id for follower_id in reports if reports[follower_id].clean_offset < due_offset
         )
         limits = DeletionLimits(
-            agreed_offset=min(report.clean_offset for report in (own_report, *reports.values())),
-            overdue_offset=self._overdue_offset(log),
+            removable_below_offset=min(
+                report.clean_offset for report in (own_report, *reports.values())
+            ),
+            removable_if_overdue_offset=self._removable_offset_after_timeout(log),
             wanted_offset=max(report.wanted_offset for report in (own_report, *reports.values())),
             wait_ms_max=self._context.wait_ms_max,
         )
         self._limits = limits
         for subscription in self._feed.subscriptions:
-            subscription.session.send_limits(subscription, limits)
+            subscription.session.send_deletion_limits(subscription, limits)
         return limits
 
-    def _overdue_offset(self, log: Log) -> int:
+    def _removable_offset_after_timeout(self, log: Log) -> int:
         """The offset below which tombstones and markers may be removed when the wait times out.
 
         Replicas wait at most `wait_ms_max` for each other to compact. But a follower that is
@@ -322,7 +326,7 @@ class ReplicaCompaction:
         machine, timestamp_ms = self._machine, self._context.clock.timestamp_ms()
         for subscription in self._feed.subscriptions:
             self._copying[subscription.follower_id] = (subscription.position, timestamp_ms)
-        oldest_ms = timestamp_ms - min(INTERRUPTION_MS_MAX, self._context.wait_ms_max)
+        oldest_ms = timestamp_ms - min(DISCONNECTED_FOLLOWER_WAIT_MS, self._context.wait_ms_max)
         self._copying = {
             follower_id: (position, seen_ms)
             for follower_id, (position, seen_ms) in self._copying.items()

@@ -20,22 +20,24 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 from broker.replication.stream.frames import Buffer
 from ottla.core.errors import ErrorCode
 from ottla.record.batch import CONTROL_BIT
-from storage.segments.slices import FRESH_MS
+from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS
 
 if TYPE_CHECKING:
     from storage.log.log import Log, LogSlice
     from storage.manifest.deletions import DeletionLimits
 
-PARTITION_BYTES_MAX = 4 * 1024 * 1024
+PARTITION_CACHE_BYTES_MAX = 4 * 1024 * 1024
 RECENT_BATCH_BYTES_MAX = 32 * 1024
-RECENT_READ_MAX = 64
+CACHED_BATCHES_PER_READ_MAX = 64
 """A fetch of more batches than this bypasses the cache, because reading the log is then cheaper."""
-_OVERHEAD_BYTES = 350
+_CACHED_BATCH_OVERHEAD_BYTES = 350
 """The memory that Python's objects add to each cached batch."""
 
-_BATCH_START = struct.Struct(">qi9xhi")  # base offset, length, attributes, last offset delta
-_LENGTH_OVERHEAD = 12
-_EXPIRED_MAX = 64
+_BATCH_HEADER_PREFIX = struct.Struct(
+    ">qi9xhi"
+)  # base offset, length, attributes, last offset delta
+_OFFSET_AND_LENGTH_BYTES = 12
+_EXPIRED_EVICTIONS_PER_CALL_MAX = 64
 _NOT_CACHED = (-1, b"", 0)
 _position_of = attrgetter("position")
 _next_offset_in = itemgetter(1)
@@ -46,7 +48,7 @@ _RecentCache: TypeAlias = dict[int, tuple[int, bytes, int]]
 """Maps a base offset to (offset after the batch, batch, expiry time)."""
 
 
-class TailBudget:
+class BatchCacheBudget:
     """A broker's memory limit for cached batches: a quarter for consumers, and the rest for
     followers."""
 
@@ -60,7 +62,7 @@ class TailBudget:
 
     def evict(self, now_ms: int) -> None:
         """Delete the oldest recent batches until the limit holds, and some expired ones."""
-        length_min = max(0, len(self.recent) - _EXPIRED_MAX)
+        length_min = max(0, len(self.recent) - _EXPIRED_EVICTIONS_PER_CALL_MAX)
         recent = self.recent
         while self.recent_free_bytes < 0 or (len(recent) > length_min and recent[0][0] < now_ms):
             _, size, batches, base_offset = recent.popleft()
@@ -77,7 +79,7 @@ class RecentBatches:
 
     __slots__ = ("_batches", "_budget")
 
-    def __init__(self, budget: TailBudget) -> None:
+    def __init__(self, budget: BatchCacheBudget) -> None:
         self._budget = budget
         self._batches: _RecentCache = {}
 
@@ -85,18 +87,18 @@ class RecentBatches:
         if len(batch) > RECENT_BATCH_BYTES_MAX:
             return
         budget = self._budget
-        size = len(batch) + _OVERHEAD_BYTES
-        self._batches[base_offset] = next_offset, bytes(batch), now_ms + FRESH_MS
-        budget.recent.append((now_ms + FRESH_MS, size, self._batches, base_offset))
+        size = len(batch) + _CACHED_BATCH_OVERHEAD_BYTES
+        self._batches[base_offset] = next_offset, bytes(batch), now_ms + UNCHECKED_AFTER_APPEND_MS
+        budget.recent.append((now_ms + UNCHECKED_AFTER_APPEND_MS, size, self._batches, base_offset))
         budget.recent_free_bytes -= size
-        if budget.recent_free_bytes < 0 or budget.recent[0][0] < now_ms - FRESH_MS:
+        if budget.recent_free_bytes < 0 or budget.recent[0][0] < now_ms - UNCHECKED_AFTER_APPEND_MS:
             budget.evict(now_ms)
 
     def append_replicated(self, batches: memoryview, now_ms: int) -> None:
         """Cache the checked batches that a follower has appended. Any marker clears the cache."""
         while batches:
-            base_offset, length, attributes, delta = _BATCH_START.unpack_from(batches)
-            size = length + _LENGTH_OVERHEAD
+            base_offset, length, attributes, delta = _BATCH_HEADER_PREFIX.unpack_from(batches)
+            size = length + _OFFSET_AND_LENGTH_BYTES
             if attributes & CONTROL_BIT:
                 self.clear()
             else:
@@ -107,13 +109,13 @@ class RecentBatches:
         """Return the batches that cover exactly [offset, end_offset).
 
         Return None if a batch is not cached or has expired, if their total size exceeds
-        `bytes_max`, or if there are more than RECENT_READ_MAX batches.
+        `bytes_max`, or if there are more than CACHED_BATCHES_PER_READ_MAX batches.
         """
         next_offset, batch, expires_ms = self._batches.get(offset, _NOT_CACHED)
         if next_offset == end_offset:  # a consumer that keeps up
             return batch if len(batch) <= bytes_max and now_ms <= expires_ms else None
         found: list[bytes] = []
-        while offset in self._batches and len(found) < RECENT_READ_MAX:
+        while offset in self._batches and len(found) < CACHED_BATCHES_PER_READ_MAX:
             offset, batch, expires_ms = self._batches[offset]
             found.append(batch)
             if (bytes_max := bytes_max - len(batch)) < 0 or expires_ms < now_ms:
@@ -131,7 +133,7 @@ class TailCache:
 
     __slots__ = ("_batches", "_budget", "_offsets", "_size")
 
-    def __init__(self, budget: TailBudget) -> None:
+    def __init__(self, budget: BatchCacheBudget) -> None:
         self._budget = budget
         self._batches: list[Buffer] = []
         self._offsets = [0]
@@ -143,10 +145,10 @@ class TailCache:
 
         The cache is cleared first if it is full, or if the batch does not follow its last batch.
         """
-        bytes_max = min(PARTITION_BYTES_MAX - self._size, self._budget.free_bytes)
+        bytes_max = min(PARTITION_CACHE_BYTES_MAX - self._size, self._budget.free_bytes)
         if len(batch) > bytes_max or base_offset != self._offsets[-1]:
             self.clear()
-            if len(batch) > min(PARTITION_BYTES_MAX, self._budget.free_bytes):
+            if len(batch) > min(PARTITION_CACHE_BYTES_MAX, self._budget.free_bytes):
                 return
             self._offsets = [base_offset]
         self._offsets.append(next_offset)
@@ -195,7 +197,7 @@ class Stream(Protocol):
         ...
 
     def mark_state_changed(self, subscription: Any) -> None: ...
-    def send_limits(self, subscription: Any, limits: DeletionLimits) -> None: ...
+    def send_deletion_limits(self, subscription: Any, limits: DeletionLimits) -> None: ...
     def cancel(self, subscription: Any, code: ErrorCode) -> None: ...
     def drop(self, subscription: Any) -> None: ...
 
@@ -222,7 +224,7 @@ class ReplicaFeed:
         "tail",
     )
 
-    def __init__(self, budget: TailBudget) -> None:
+    def __init__(self, budget: BatchCacheBudget) -> None:
         self.tail = TailCache(budget)
         self.recent = RecentBatches(budget)
         self._unwritten: list[tuple[int, int, Buffer]] = []
@@ -315,7 +317,7 @@ def next_offset_of(batches: Buffer) -> int:
     """Return the offset after the last of one or more whole batches."""
     position = 0
     while True:
-        base_offset, length, _, delta = _BATCH_START.unpack_from(batches, position)
-        position += length + _LENGTH_OVERHEAD
+        base_offset, length, _, delta = _BATCH_HEADER_PREFIX.unpack_from(batches, position)
+        position += length + _OFFSET_AND_LENGTH_BYTES
         if position >= len(batches):
             return int(base_offset + delta + 1)

@@ -109,7 +109,7 @@ class ReadableLog(Protocol):
 class TieredLog(ReadableLog, Protocol):
     """A local log together with its archived records (broker/archive/remote.py)."""
 
-    def check_known(self) -> None: ...
+    def check_start_offset_known(self) -> None: ...
     def archived_end_offset(self) -> int | None: ...
 
 
@@ -145,7 +145,7 @@ def partition_view_of(info: PartitionMetadata) -> PartitionView:
     )
 
 
-class Admission:
+class TransactionVerification:
     """A pending check with the coordinator that a producer's transaction is open (KIP-890)."""
 
     __slots__ = ("is_valid", "leader_epoch", "producer_epoch", "producer_id")

@@ -19,7 +19,9 @@ logger = logging.getLogger(__name__)
 PAUSE_MS_MIN = 50
 PAUSE_MS_MAX = 1_000
 
-REFUSALS = frozenset({ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTEMPTED})
+DEFINITE_REJECTION_CODES = frozenset(
+    {ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTEMPTED}
+)
 """Errors that prove that the controller left the ISR unchanged. After any other error the change
 stays pending, until a retry or newer metadata settles it."""
 
@@ -86,7 +88,7 @@ async def send_until_resolved(
             info = await controller.alter_partition(proposal)
         except ProtocolError as error:
             logger.info("the ISR %s of %r was not taken: %s", change.isr, partition, error)
-            if error.code in REFUSALS:
+            if error.code in DEFINITE_REJECTION_CODES:
                 partition.on_isr_refused(change)
                 return
         else:

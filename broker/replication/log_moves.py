@@ -20,7 +20,7 @@ from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.text.units import bytes_text
 from storage.damage.log_damage import NotRepaired
-from storage.errors import DISK_FULL, DamagedBatch, is_shortage
+from storage.errors import DISK_FULL, DamagedBatch, is_resource_shortage
 from storage.lookups import run_lookup
 from storage.manager.moving import promote_copy
 from storage.manager.pending_moves import PendingMove
@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 CHUNK_BYTES: Final = 256 * 1024
-SYNC_BYTES: Final = 64 * 1024 * 1024
-SWAP_BYTES: Final = 1024 * 1024
+FSYNC_INTERVAL_BYTES: Final = 64 * 1024 * 1024
+FINAL_COPY_BYTES_MAX: Final = 1024 * 1024
 """The most bytes that a move's last step may copy, since that step blocks the event loop."""
 SWAP_STALLED_MS_MAX: Final = 50
 SWAP_RETRY_MS: Final = 200
@@ -259,7 +259,7 @@ class LogMoves:
         except (DamagedBatch, NotRepaired) as error:
             logger.warning("%s moves to %s after a repair: %s", name, directory.path, error)
         except OSError as error:
-            if error.errno not in DISK_FULL and not is_shortage(error):
+            if error.errno not in DISK_FULL and not is_resource_shortage(error):
                 directory.fail(error)
             logger.warning("%s is not moved to %s: %s", name, directory.path, error)
         except ProtocolError as error:
@@ -355,7 +355,7 @@ class LogMoves:
             await asyncio.to_thread(copy.write_queued)
             self._throttle.take(len(data), self._clock.now_ms())
             unsynced += len(data)
-            if unsynced >= SYNC_BYTES:
+            if unsynced >= FSYNC_INTERVAL_BYTES:
                 unsynced = 0
                 await asyncio.to_thread(copy.flush)
             check()
@@ -378,7 +378,7 @@ class LogMoves:
         copied = 0
         while copy.log_end_offset < log.log_end_offset:
             found = log.read(copy.log_end_offset, CHUNK_BYTES, end_offset=log.log_end_offset)
-            if found is None or copied + found.size > SWAP_BYTES:
+            if found is None or copied + found.size > FINAL_COPY_BYTES_MAX:
                 return None
             copied += found.size
             copy.append_as_follower(memoryview(found.read()), is_checked=True)

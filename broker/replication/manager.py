@@ -18,7 +18,7 @@ from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import LogPosition, ReplicaState
 from broker.replication.assigned_partitions import AssignedPartitions
 from broker.replication.compaction import CompactionContext
-from broker.replication.feed import TailBudget
+from broker.replication.feed import BatchCacheBudget
 from broker.replication.follower.follower_stream import FollowerStream, FollowerStreams
 from broker.replication.group_commit import GroupCommit, LogStartCommit
 from broker.replication.health.disk_watch import DiskWatch
@@ -65,7 +65,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-REOPEN_MS = 5_000
+LOG_OPEN_RETRY_MS = 5_000
 """How often to retry opening a log after disk space or file descriptors ran out."""
 
 
@@ -94,7 +94,7 @@ class ReplicaManager:
         replicas_changed: asyncio.Event | None = None,
     ) -> None:
         self.clock = clock
-        self.tail_budget = TailBudget(settings.tail_bytes)
+        self.tail_budget = BatchCacheBudget(settings.tail_bytes)
         self.compaction = CompactionContext(metadata, clock, settings.compaction_wait_ms_max)
         self._logs = log_manager
         self._no_tier: NoRemoteTier | None = NoRemoteTier(metadata)
@@ -151,7 +151,7 @@ class ReplicaManager:
         self._checks = PeriodicChecks(
             self._partitions.values(), self._on_tick, clock, settings.replica_lag_ms_max
         )
-        self.due_checks = self._checks.changed
+        self.replicas_due_for_check = self._checks.changed
         self._reopen_at_ms = 0
         self._group: asyncio.TaskGroup | None = None
         self._all_failed: asyncio.Future[None] | None = None
@@ -234,10 +234,10 @@ class ReplicaManager:
         if partition is None or partition.log is not log:
             return KEEP_ALL
         limits = partition.compaction.exchange(log)
-        self._checks.plan_exchange(partition)
+        self._checks.schedule_compaction_exchange(partition)
         # Removing a tombstone would restart the log's move to another disk.
         if key in self._logs.moving.copies:
-            return limits._replace(agreed_offset=0, overdue_offset=0)
+            return limits._replace(removable_below_offset=0, removable_if_overdue_offset=0)
         return limits
 
     def replica_states(self) -> Mapping[PartitionKey, ReplicaState]:
@@ -319,7 +319,9 @@ class ReplicaManager:
         self.remote_tier, self._no_tier = tier, None
         self._logs.set_hold_provider(tier.hold)
 
-    def delay_leaders(self, must_wait: Callable[[Partition, PartitionMetadata], bool]) -> None:
+    def set_leader_wait_check(
+        self, must_wait: Callable[[Partition, PartitionMetadata], bool]
+    ) -> None:
         """Set a check that can keep an elected leader from serving. Call this before `run`.
 
         `must_wait` is called before a replica applies its partition's metadata. If it returns True,
@@ -331,7 +333,7 @@ class ReplicaManager:
         self._assigned.must_wait = must_wait
 
     def resume(self, replica: Partition) -> None:
-        """Let a suspended replica serve, unless the check set by `delay_leaders` still objects."""
+        """Let a suspended replica serve, unless the check set by `set_leader_wait_check` still objects."""
         self._assigned.resume(replica)
 
     def maybe_replace_log(self, partition: Partition) -> None:
@@ -491,7 +493,7 @@ class ReplicaManager:
     def _on_tick(self, due: list[Partition]) -> None:
         self._health.check_replicas(due)
         if self.clock.now_ms() >= self._reopen_at_ms:
-            self._reopen_at_ms = self.clock.now_ms() + REOPEN_MS
+            self._reopen_at_ms = self.clock.now_ms() + LOG_OPEN_RETRY_MS
             self._replica_logs.retry_full_logs()
 
     def _spawn(self, work: Coroutine[object, object, None]) -> None:

@@ -40,10 +40,10 @@ class OpeningProgress:
         self._has_progressed = asyncio.Event()
         """Wakes its waiters whenever a log has opened or metadata was applied."""
 
-    def note_busy(self) -> None:
+    def note_work_pending(self) -> None:
         self._is_settled.clear()
 
-    def note_settled(self, *, is_registered: bool) -> None:
+    def note_all_work_done(self, *, is_registered: bool) -> None:
         self._is_settled.set()
         if is_registered:
             self.opened.set()

@@ -14,9 +14,14 @@ from functools import partial
 from typing import TYPE_CHECKING, NoReturn, Protocol
 
 from broker.replication.compaction import CompactionContext, ReplicaCompaction
-from broker.replication.feed import ReplicaFeed, TailBudget
-from broker.replication.interfaces import Admission, Appended, LeadershipChange, TransactionMarker
-from broker.replication.replica.admissions import PendingAdmissions
+from broker.replication.feed import BatchCacheBudget, ReplicaFeed
+from broker.replication.interfaces import (
+    Appended,
+    LeadershipChange,
+    TransactionMarker,
+    TransactionVerification,
+)
+from broker.replication.replica.admissions import PendingTransactionChecks
 from broker.replication.replica.commit_futures import CommitFuture
 from broker.replication.replica.consumer_view import ConsumerView, ViewHost
 from broker.replication.replica.damaged_retries import (
@@ -65,11 +70,11 @@ class PartitionHost(ViewHost, Protocol):
     """The part of ReplicaManager that a replica uses."""
 
     @property
-    def tail_budget(self) -> TailBudget: ...
+    def tail_budget(self) -> BatchCacheBudget: ...
     @property
     def compaction(self) -> CompactionContext: ...
     @property
-    def due_checks(self) -> dict[Partition, None]:
+    def replicas_due_for_check(self) -> dict[Partition, None]:
         """The replicas that the next periodic check examines (health/periodic_checks.py)."""
         ...
 
@@ -205,7 +210,7 @@ class Partition:
         self.serving = ServingState(machine, log, host.clock)
         self.consumer_view = ConsumerView(machine, log, self.serving, self.feed.recent, host)
         self.requests = WaitingRequests(machine, log)
-        self.admissions = PendingAdmissions(machine)
+        self.admissions = PendingTransactionChecks(machine)
         self.missed_markers = MissedMarkers(host.clock)
         if log is None:
             machine.on_offline()
@@ -228,7 +233,7 @@ class Partition:
 
     def _on_rewritten(self) -> None:
         self.feed.recent.clear()
-        self.check_soon()
+        self.schedule_periodic_check()
         self.consumer_view.wake_fetchers()
 
     def __repr__(self) -> str:
@@ -377,7 +382,7 @@ class Partition:
             self._check_duplicate(batch, result.base_offset)
         else:
             self.traffic.bytes_in += len(batch)
-            self._publish(log, result, acks)
+            self._offer_batch_to_readers(log, result, acks)
         return Appended(
             result.base_offset,
             result.last_offset,
@@ -421,7 +426,7 @@ class Partition:
             self._damage_changed()
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the stored batch is being repaired")
 
-    def _publish(self, log: Log, result: Append, acks: int) -> None:
+    def _offer_batch_to_readers(self, log: Log, result: Append, acks: int) -> None:
         """Prepare a new batch for the followers and the consumers."""
         end_offset = result.last_offset + 1
         self.traffic.records_in += end_offset - result.base_offset
@@ -479,7 +484,7 @@ class Partition:
 
     def begin_admission(
         self, producer_id: int, producer_epoch: int, *, even_if_open: bool = False
-    ) -> Admission | None:
+    ) -> TransactionVerification | None:
         """Register that a producer's transaction is about to be verified with its coordinator.
 
         The transaction could end while the coordinator's response is on its way. To detect that,
@@ -556,9 +561,9 @@ class Partition:
 
     # ---- metadata and time
 
-    def check_soon(self) -> None:
+    def schedule_periodic_check(self) -> None:
         """Include this replica in the next periodic check (health/periodic_checks.py)."""
-        self.host.due_checks[self] = None
+        self.host.replicas_due_for_check[self] = None
 
     @no_pauses
     def apply(self, view: PartitionView) -> None:
@@ -654,7 +659,9 @@ class Partition:
     def _on_written_as_leader(self, end_offset: int) -> Sequence[Effect]:
         if end_offset > self.machine.log_end_offset:
             self.feed.on_written(end_offset)
-        return self.machine.on_local_end(end_offset, self.counted_end, self.host.clock.now_ms())
+        return self.machine.on_leader_log_end(
+            end_offset, self.counted_end, self.host.clock.now_ms()
+        )
 
     def _on_write_failed(self, has_dropped: bool) -> None:
         log = self.log
@@ -684,10 +691,10 @@ class Partition:
         self._report_leadership(True)
         return effects
 
-    def note_compared(self) -> None:
+    def note_log_matches_leader(self) -> None:
         """Record that the log agrees with the leader's."""
         self.serving.has_unchecked_tail = False
-        self.usable_log.facts.note_compared()
+        self.usable_log.facts.note_log_matches_leader()
 
     def on_truncated(self) -> None:
         """Update the state machine after a follower's log was truncated."""
@@ -699,7 +706,7 @@ class Partition:
             log.note_high_watermark(self.high_watermark)
 
     def _damage_changed(self) -> None:
-        self.check_soon()
+        self.schedule_periodic_check()
         self.host.damage_changed(self)
 
     # ---- failures and effects
@@ -739,7 +746,7 @@ class Partition:
     @no_pauses
     def run(self, effects: Iterable[Effect]) -> None:
         """Carry out the effects that the state machine has returned."""
-        self.host.due_checks[self] = None
+        self.host.replicas_due_for_check[self] = None
         for effect in effects:
             match effect:
                 case HighWatermarkMoved():
@@ -770,12 +777,12 @@ class Partition:
         # A log that may lack records is elected only if no other replica can lead, so it is trusted
         # from here on. `has_unchecked_tail` stays set, since this leader may still have to resign
         # (state/probation.py).
-        self.usable_log.facts.note_compared()
+        self.usable_log.facts.note_log_matches_leader()
         self.usable_log.begin_epoch(effect.leader_epoch, effect.start_offset)
         self.compaction.on_new_epoch()
         with contextlib.suppress(ProtocolError):  # the next append finds the log offline
             # An unclean election can choose a replica that was still copying the log.
-            self.usable_log.deletions.note_complete_from(effect.start_offset)
+            self.usable_log.deletions.note_no_deletions_missing_from(effect.start_offset)
         if self.durable and self.counted_end < self.log_end_offset:
             # The records from earlier epochs can be committed only once they are synced.
             self.request_flush()

@@ -28,7 +28,7 @@ logger = logging.getLogger(__name__)
 PARTITIONS_MAX: Final = 20_000
 """The most partitions whose offsets are queried at a time. Further partitions report no lag."""
 PARTITIONS_PER_CALL: Final = 1_000
-CALL_SECONDS_MAX: Final = 2.0
+CALL_TIMEOUT_SECONDS: Final = 2.0
 _PARTITIONS_PER_PAUSE: Final = 500
 
 TopicPartition: TypeAlias = tuple[str, int]
@@ -153,7 +153,7 @@ class RemoteOffsetCache:
                 ],
             )
             try:
-                response = await stub.Tell(request, timeout=CALL_SECONDS_MAX)
+                response = await stub.Tell(request, timeout=CALL_TIMEOUT_SECONDS)
             except (grpc.RpcError, grpc.aio.BaseError, grpc.aio.UsageError) as error:
                 logger.debug("broker %d tells no high watermarks: %s", leader_id, error)
                 return

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final
 
-from broker.control.move_rates import has_own_throttle
+from broker.control.move_rates import has_throttled_move
 from controller.metadata.state import PartitionMetadata
 from ottla.core.configs.topic_configs import (
     FOLLOWER_THROTTLED_REPLICAS,
@@ -127,7 +127,7 @@ def effective_throttled_replicas(
       not only the new ones. It would therefore also delay an existing follower that is catching up
       to rejoin the ISR.
     """
-    if not has_own_throttle(partition):
+    if not has_throttled_move(partition):
         return throttled_replicas(configs, partition.index)
     adding = frozenset(partition.adding_replicas)
     is_writable = len(partition.isr) >= partition.required_in_sync(min_insync_replicas)

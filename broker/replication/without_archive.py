@@ -72,26 +72,26 @@ class LocalTier:
         self.epochs = log.epochs
         self.aborted_transactions = log.aborted_transactions
 
-    def check_known(self) -> None:
+    def check_start_offset_known(self) -> None:
         """Raise NotDownloaded if the archive may have records below the start of the local log."""
         if self._log.log_start_offset:
             raise NotDownloaded("the topic is tiered, and this broker has no archive", {}, 0)
 
     def archived_end_offset(self) -> int | None:
-        self.check_known()
+        self.check_start_offset_known()
         return None
 
     def read(
         self, offset: int, max_bytes: int, *, end_offset: int, at_least_one: bool = True
     ) -> LogSlice | None:
         if 0 <= offset < self._log.log_start_offset:
-            self.check_known()
+            self.check_start_offset_known()
         return self._log.read(offset, max_bytes, end_offset=end_offset, at_least_one=at_least_one)
 
     def offset_for_timestamp(self, timestamp_ms: int, end_offset: int) -> TimestampAndOffset | None:
-        self.check_known()
+        self.check_start_offset_known()
         return self._log.offset_for_timestamp(timestamp_ms, end_offset)
 
     def max_timestamp_offset(self, end_offset: int) -> TimestampAndOffset | None:
-        self.check_known()
+        self.check_start_offset_known()
         return self._log.max_timestamp_offset(end_offset)

@@ -42,7 +42,7 @@ from broker.rpc.frames import (
     FrameError,
     FrameReader,
 )
-from broker.rpc.messages import PREFIX, FlowControlError, MessageError
+from broker.rpc.messages import GRPC_MESSAGE_PREFIX, FlowControlError, MessageError
 from broker.rpc.proof import PeerCertificate
 from broker.rpc.silence import TICK_MS, RoundTripWatch, SilenceWatch, set_socket_options
 from broker.rpc.status import Headers, failure_reason
@@ -53,7 +53,7 @@ from storage.vfs import Buffer
 
 logger = logging.getLogger(__name__)
 
-_PART_BYTES_MIN: Final = 4 * 1024
+_JOIN_PARTS_BELOW_BYTES: Final = 4 * 1024
 """A message's parts are joined if their average size is below this. With TLS, each part takes at
 least one TLS record, so many small parts would be expensive.
 """
@@ -63,7 +63,7 @@ _GOAWAY_FIELDS: Final = Struct(">II")
 debugging may follow.
 """
 _RECEIPT_PING_PAYLOAD: Final = b"arriving"
-_NO_MORE_CALLS: Final = "the peer accepts no more calls on this connection"
+_NO_MORE_CALLS_MESSAGE: Final = "the peer accepts no more calls on this connection"
 
 # HTTP/2's limit. Large frames are harmless, because a frame is never buffered as a whole.
 _DATA_FRAME_BYTES_MAX: Final = (1 << 24) - 1
@@ -131,14 +131,16 @@ class Http2Connection(asyncio.BufferedProtocol):
             h2.config.H2Configuration(client_side=self._is_client, header_encoding="latin-1")
         )
         self.streams: dict[int, Http2Stream] = {}
-        self._peer_window = _INITIAL_WINDOW_BYTES
+        self._initial_send_window = _INITIAL_WINDOW_BYTES
         """The send window with which a new stream begins."""
         self._transport: asyncio.Transport | None = None
         self._drained: asyncio.Future[None] | None = None
         self._deadline: asyncio.TimerHandle | None = None
-        self._silence = SilenceWatch(self._ping, self._abort_silent, self._has_bytes_in_transit)
-        self._distance = RoundTripWatch()
-        self._arrivals = 0
+        self._silence = SilenceWatch(
+            self._ping, self._abort_on_peer_silence, self._has_bytes_in_transit
+        )
+        self._round_trip_watch = RoundTripWatch()
+        self._tcp_arrival_count = 0
         self._next_transit_at = 0.0
         self._is_draining = False
         """Whether the peer has sent GOAWAY. The connection then closes after its last call."""
@@ -164,7 +166,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         if self._transport is None or self._transport.is_closing():
             raise StreamClosed("the connection was closed")
         if self._is_draining:
-            raise StreamClosed(_NO_MORE_CALLS)
+            raise StreamClosed(_NO_MORE_CALLS_MESSAGE)
         try:
             stream_id = self._h2.get_next_available_stream_id()
             self._h2.send_headers(stream_id, headers)
@@ -218,9 +220,11 @@ class Http2Connection(asyncio.BufferedProtocol):
         if not self.is_writable or size > min(self.send_window, self.frame_bytes_max):
             return False
         self.send_window -= size
-        head = MESSAGE_FRAME.pack(size << 8 | DATA, 0, stream_id, 0, size - PREFIX.size)
+        head = MESSAGE_FRAME.pack(
+            size << 8 | DATA, 0, stream_id, 0, size - GRPC_MESSAGE_PREFIX.size
+        )
         if self._transport is not None and not self._transport.is_closing():
-            if size < len(parts) * _PART_BYTES_MIN:
+            if size < len(parts) * _JOIN_PARTS_BELOW_BYTES:
                 self._transport.write(b"".join((head, *parts)))
             else:
                 self._transport.writelines((head, *parts))
@@ -258,7 +262,7 @@ class Http2Connection(asyncio.BufferedProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         self._transport.set_write_buffer_limits(high=_WRITE_BUFFER_BYTES)
-        end_when_revoked(transport, self._end_revoked)
+        end_when_revoked(transport, self._abort_on_revoked_certificate)
         set_socket_options(self._transport.get_extra_info("socket"))
         self._h2.local_settings = h2.settings.Settings(
             client=self._is_client,
@@ -288,7 +292,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         if self._deadline is not None:
             self._deadline.cancel()
         self._silence.stop()
-        self._distance.stop()
+        self._round_trip_watch.stop()
         self._resume()
         reason = f"the connection was lost: {error}" if error else "the connection was closed"
         streams, self.streams = self.streams, {}
@@ -374,8 +378,11 @@ class Http2Connection(asyncio.BufferedProtocol):
             return False
         if (tcp_socket := self._transport.get_extra_info("socket")) is None:
             return False
-        before, self._arrivals = self._arrivals, read_tcp_state(tcp_socket).arrivals
-        if self._arrivals == before or self._silence.heard:
+        before, self._tcp_arrival_count = (
+            self._tcp_arrival_count,
+            read_tcp_state(tcp_socket).arrivals,
+        )
+        if self._tcp_arrival_count == before or self._silence.heard:
             return False
         self._report_transit()
         return True
@@ -427,7 +434,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         elif self._is_client:
             for stream in [*self.streams.values()]:
                 if stream.stream_id > last_stream_id & STREAM_ID_MASK:
-                    self._end_stream(stream, _NO_MORE_CALLS)
+                    self._end_stream(stream, _NO_MORE_CALLS_MESSAGE)
 
     def _handle_events(self, events: list[h2.events.Event]) -> None:
         for event in events:
@@ -475,8 +482,8 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._reset_idle_deadline()
         settings = self._h2.remote_settings
         self.frame_bytes_max = settings.max_frame_size
-        change = settings.initial_window_size - self._peer_window
-        self._peer_window += change
+        change = settings.initial_window_size - self._initial_send_window
+        self._initial_send_window += change
         for stream in self.streams.values():
             stream.send_window += change
             stream.window_opened()
@@ -487,13 +494,13 @@ class Http2Connection(asyncio.BufferedProtocol):
         stream = self.streams[stream_id] = Http2Stream(
             stream_id,
             self,
-            send_window=self._peer_window,
+            send_window=self._initial_send_window,
             window_bytes=self._window_bytes,
             message_bytes_max=self._message_bytes_max,
         )
         self._reset_idle_deadline()
         if self._transport is not None:
-            self._distance.start(self._transport)
+            self._round_trip_watch.start(self._transport)
         return stream
 
     def _reset_idle_deadline(self) -> None:
@@ -522,7 +529,7 @@ class Http2Connection(asyncio.BufferedProtocol):
             self._frames.data_stream = None  # drop the rest of its frame
         if not self.streams and self._transport is not None:
             self._reset_idle_deadline()
-            self._distance.stop()
+            self._round_trip_watch.stop()
             if self._is_draining:
                 self.close()
 
@@ -532,13 +539,13 @@ class Http2Connection(asyncio.BufferedProtocol):
             self._h2.ping(payload)
         self._flush()
 
-    def _abort_silent(self) -> None:
+    def _abort_on_peer_silence(self) -> None:
         """Close the connection of a silent peer at once, without sending what is buffered."""
         self.fail("the connection is silent")
         if self._transport is not None:
             self._transport.abort()
 
-    def _end_revoked(self) -> None:
+    def _abort_on_revoked_certificate(self) -> None:
         self.fail("the peer's certificate is revoked")
         if self._transport is not None:
             self._transport.abort()

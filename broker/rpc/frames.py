@@ -19,7 +19,7 @@ from typing import Final, Protocol
 
 import h2.exceptions
 
-from broker.rpc.messages import PREFIX, MessageError
+from broker.rpc.messages import GRPC_MESSAGE_PREFIX, MessageError
 from broker.rpc.stream import Http2Stream
 
 FRAME_HEADER: Final = Struct(">HBBBI")
@@ -117,13 +117,18 @@ class FrameReader:
         position = 0
         while (start := position + MESSAGE_FRAME.size) <= end:
             head, flags, stream_id, packed, size = MESSAGE_FRAME.unpack_from(self.view, position)
-            if head != (PREFIX.size + size) << 8 | DATA or flags or packed or start + size > end:
+            if (
+                head != (GRPC_MESSAGE_PREFIX.size + size) << 8 | DATA
+                or flags
+                or packed
+                or start + size > end
+            ):
                 break
             stream = handler.streams.get(stream_id)
             if stream is None or not stream.is_between_messages or size > self._message_bytes_max:
                 break
             position = start + size
-            self.consumed_window_bytes += PREFIX.size + size
+            self.consumed_window_bytes += GRPC_MESSAGE_PREFIX.size + size
             try:
                 stream.received_message(self.view[start:position].tobytes())
             except MessageError as error:

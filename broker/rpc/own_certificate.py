@@ -22,7 +22,7 @@ from controller.channels import CHANNEL_OPTIONS
 from controller.quorum.tls import PemContents
 from ottla.core.addresses import Address
 
-_TRIAL_SECONDS_MAX: Final = 5.0
+_TEST_CALL_TIMEOUT_SECONDS: Final = 5.0
 _SUPPORTED_CURVES: Final = ("secp256r1", "secp384r1")
 _KEY_ADVICE: Final = "use an RSA key, or an EC key on the curve P-256 or P-384"
 
@@ -104,7 +104,7 @@ def grpc_refusal(pem: PemContents, host: str) -> str | None:
             target = f"ipv4:127.0.0.1:{port}"
             with grpc.secure_channel(target, pem.channel_credentials(), options) as channel:
                 call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary("/no/No")
-                call(b"", timeout=_TRIAL_SECONDS_MAX)
+                call(b"", timeout=_TEST_CALL_TIMEOUT_SECONDS)
         except grpc.RpcError as error:
             if error.code() == grpc.StatusCode.UNAVAILABLE:
                 reason = (error.details() or "").removesuffix(": OK").rpartition(": ")[2]

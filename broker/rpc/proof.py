@@ -18,7 +18,7 @@ from controller.callers import (
     NODE_NAMES_FEATURE,
     RefusalLog,
     certificate_fault,
-    names_a_node,
+    has_node_name,
 )
 from controller.metadata.state import ClusterState
 from ottla.core.certificates.names import identity
@@ -78,7 +78,7 @@ class CallerAuthenticator:
         checked. Examples are the calls that change settings or ACLs.
         """
         certificate = caller.peer_certificate
-        if certificate is None or names_a_node(names_in(certificate)):
+        if certificate is None or has_node_name(names_in(certificate)):
             return None
         required = self._requires_names()
         if required is None:

@@ -53,7 +53,7 @@ class NodeTlsSettings:
 
 
 @dataclass(frozen=True, slots=True)
-class OwnNode:
+class LocalNode:
     """The facts about this node that its certificate must match."""
 
     node_id: int

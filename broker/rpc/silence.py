@@ -28,14 +28,14 @@ from collections.abc import Callable
 from typing import Final
 
 from controller import distance
-from controller.channels import KEEPALIVE_MS, PING_MS_MAX
-from controller.timeouts import UsualDelay
+from controller.channels import KEEPALIVE_MS, PING_TIMEOUT_MS
+from controller.timeouts import PeerDelayEstimator
 from ottla.core.system.operating_system import detect_dead_peer
 
 TICK_MS: Final = 250
 _UNACKNOWLEDGED_SECONDS_MAX: Final = 20
 """If the peer's machine does not acknowledge bytes for this long, the connection ends."""
-_SLOW_PING_MS_MAX: Final = 4 * PING_MS_MAX
+_SLOW_PING_MS_MAX: Final = 4 * PING_TIMEOUT_MS
 
 
 class SilenceWatch:
@@ -68,7 +68,7 @@ class SilenceWatch:
         self._give_up = give_up
         self._now_ms = 0
         self._silent_ms = 0
-        self._delay = UsualDelay()
+        self._delay = PeerDelayEstimator()
         self._timer: asyncio.TimerHandle | None = None
 
     def start(self) -> None:
@@ -100,7 +100,7 @@ class SilenceWatch:
         self.start()
 
     def _is_ping_overdue(self) -> bool:
-        ping_ms = self._delay.timeout_ms(self._now_ms, PING_MS_MAX, _SLOW_PING_MS_MAX)
+        ping_ms = self._delay.timeout_ms(self._now_ms, PING_TIMEOUT_MS, _SLOW_PING_MS_MAX)
         return self._silent_ms >= KEEPALIVE_MS + max(ping_ms, distance.silence_ms_min())
 
 

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import NoReturn, Protocol
 
-from broker.rpc.messages import PREFIX, FlowControlError, Message, MessageReader
+from broker.rpc.messages import GRPC_MESSAGE_PREFIX, FlowControlError, Message, MessageReader
 from storage.vfs import Buffer
 
 
@@ -151,7 +151,7 @@ class Http2Stream:
         if self._end_reason is None and not self._connection.is_writable:
             await self._connection.drained()
         if not self.try_write(parts):
-            prefix = PREFIX.pack(0, sum(map(len, parts)))
+            prefix = GRPC_MESSAGE_PREFIX.pack(0, sum(map(len, parts)))
             await self._write_in_parts(memoryview(b"".join((prefix, *parts))))
         elif not self._connection.is_writable:
             await self._connection.drained()
@@ -162,7 +162,7 @@ class Http2Stream:
 
         Returns whether the message was sent.
         """
-        size = PREFIX.size + sum(map(len, parts))
+        size = GRPC_MESSAGE_PREFIX.size + sum(map(len, parts))
         if self._end_reason is not None or size > self.send_window:
             return False
         if is_sent := self._connection.try_write_message(self.stream_id, size, parts):
@@ -226,7 +226,7 @@ class Http2Stream:
 
         Raises FlowControlError if the peer exceeds its window.
         """
-        self._consumed_window_bytes += PREFIX.size + len(message)
+        self._consumed_window_bytes += GRPC_MESSAGE_PREFIX.size + len(message)
         if self._consumed_window_bytes < self._window_update_bytes_min:
             self._deliver(message)
         else:

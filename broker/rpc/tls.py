@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-from broker.rpc.settings import NodeTlsSettings, OwnNode
+from broker.rpc.settings import LocalNode, NodeTlsSettings
 from broker.tls.certificates import (
     Reloadable,
     basic_server_context,
@@ -103,7 +103,7 @@ class NodeTls:
 
 
 def node_tls(
-    settings: NodeTlsSettings, node: OwnNode | None = None, *, tries_grpc: bool = True
+    settings: NodeTlsSettings, node: LocalNode | None = None, *, tries_grpc: bool = True
 ) -> Reloadable[NodeTls]:
     """Return the TLS state for connections between nodes, which is renewed when its files change.
 
@@ -127,7 +127,7 @@ def node_tls(
 
 
 def check_node_tls(
-    settings: NodeTlsSettings, node: OwnNode, *, tries_grpc: bool = True
+    settings: NodeTlsSettings, node: LocalNode, *, tries_grpc: bool = True
 ) -> list[str]:
     """Check the TLS files, and return warnings.
 
@@ -147,7 +147,7 @@ def check_node_tls(
 
 def _load(
     settings: NodeTlsSettings,
-    node: OwnNode | None,
+    node: LocalNode | None,
     revocations: Revocations | None,
     tries_grpc: bool,
 ) -> tuple[NodeTls, float | None]:
@@ -158,7 +158,7 @@ def _load(
     if pem is None or listening is None or dialling is None:
         return NodeTls(), None
     authorities = Authorities(pem.authority)
-    pem = replace(pem, authority=authorities.for_grpc())
+    pem = replace(pem, authority=authorities.pem_for_grpc())
     fault = _why_unusable(settings, node, pem, authorities, revocations)
     if fault is None and tries_grpc and node is not None and node.calls_others:
         fault = _grpc_refusal(settings, pem, node.host)
@@ -178,7 +178,7 @@ def _load(
 
 def _why_unusable(
     settings: NodeTlsSettings,
-    node: OwnNode | None,
+    node: LocalNode | None,
     pem: PemContents,
     authorities: Authorities,
     revocations: Revocations | None,
@@ -210,7 +210,7 @@ def _grpc_refusal(settings: NodeTlsSettings, pem: PemContents, host: str) -> str
     return grpc_refusal(pem, host) if is_accepted else None
 
 
-def _peer_refusals(certificate: str, key: str, authority: str, node: OwnNode | None) -> list[str]:
+def _peer_refusals(certificate: str, key: str, authority: str, node: LocalNode | None) -> list[str]:
     """Return why other nodes would refuse this node, if they have the same file of authorities."""
     from broker.rpc.own_certificate import names_in
     from broker.tls.chains import Authorities, certificates_in, to_der
@@ -253,9 +253,9 @@ def quorum_tls(tls: Reloadable[NodeTls]) -> QuorumTls | None:
     return QuorumTls(
         current,
         accepts_plaintext=initial.accepts_plaintext,
-        dials=initial.credentials is not None,
+        dials_with_tls=initial.credentials is not None,
         fault_of=callers.fault,
-        revocation_of=callers.revocation,
+        revocation_reason_of=callers.revocation,
     )
 
 

@@ -32,11 +32,11 @@ if TYPE_CHECKING:
 
 READ_BYTES: Final = 256 * 1024
 """A response ends with the batch that reaches this size."""
-RESERVED_TURN_SECONDS: Final = 0.2
+WRITER_RETRY_PRIORITY_SECONDS: Final = 0.2
 """How long other writers wait for the retry of a broker whose conditional append failed."""
 LOG_ID_PERIOD_MS_MIN: Final = 60_000
 _ACKS_ALL: Final = -1
-_ID_BYTES: Final = 16
+_LOG_ID_PREFIX_BYTES: Final = 16
 
 CheckNoOtherRegistry = Callable[[bool], Awaitable[None]]
 """A function that raises if another schema registry, such as Confluent's, is running.
@@ -86,7 +86,7 @@ class SchemasLeader:
                     log_id=log_id, records=records, next_offset=end, is_appended=True
                 )
             await _wait_until_committed(partition, partition.log_end_offset, leader_epoch)
-            if request.is_retry and log_id.startswith(request.log_id[:_ID_BYTES]):
+            if request.is_retry and log_id.startswith(request.log_id[:_LOG_ID_PREFIX_BYTES]):
                 is_appended = await _has_records(partition, request)
         if request.only_end:
             return SchemasResponse(
@@ -143,7 +143,7 @@ class SchemasLeader:
         if first != sender_id:
             turn = self._waiting_writers[first]
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(RESERVED_TURN_SECONDS):
+                async with asyncio.timeout(WRITER_RETRY_PRIORITY_SECONDS):
                     await turn.wait()
             if not turn.is_set():
                 self._end_turn(first)

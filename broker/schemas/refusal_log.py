@@ -12,7 +12,7 @@ from typing import Final
 
 logger = logging.getLogger(__name__)
 
-LINES_MAX: Final = 20
+WARNINGS_PER_PERIOD_MAX: Final = 20
 """The most warnings in each period."""
 PERIOD_MS: Final = 60_000
 _CLIENT_CHARACTERS_MAX: Final = 200
@@ -44,7 +44,7 @@ class RefusalLog:
             client = f"{client[:half]}…{client[-half:]}"
         # The port is left out, because it differs for each connection of a client.
         key = topic, client.rpartition(":")[0]
-        if len(self._logged) >= LINES_MAX or key in self._logged:
+        if len(self._logged) >= WARNINGS_PER_PERIOD_MAX or key in self._logged:
             return
         self._logged.add(key)
         shown = _REASON_WITH_RECORD_DATA.sub(r"\1", reason[:_REASON_CHARACTERS_MAX])

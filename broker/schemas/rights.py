@@ -13,21 +13,21 @@ from ottla.core.security.acls import CLUSTER_NAME, Operation, ResourceType
 from ottla.schemas.state import Change, InvalidRecord, parse_record
 
 
-class Action(NamedTuple):
+class RegistryAction(NamedTuple):
     operation: Operation
     resource: ResourceType
     name: str
     details: dict[str, str | int | bool | None]
 
 
-def actions_of(records: Iterable[tuple[bytes | None, bytes | None]]) -> list[Action]:
+def actions_of(records: Iterable[tuple[bytes | None, bytes | None]]) -> list[RegistryAction]:
     """Return the actions that the records perform. There is always at least one.
 
     Raises InvalidRecord if the registry does not write such records.
     """
     changes = [parse_record(key, value) for key, value in records]
     deleted = {change.subject for change in changes if _is_deletion(change)}
-    actions: list[Action] = []
+    actions: list[RegistryAction] = []
     for change in changes:
         # Deleting a subject also deletes its config and mode, which needs no other right.
         if change.keytype == "NOOP" or (
@@ -48,7 +48,7 @@ def _is_deletion(change: Change) -> bool:
     return change.keytype == "DELETE_SUBJECT"
 
 
-def _action_of(change: Change) -> Action:
+def _action_of(change: Change) -> RegistryAction:
     value = change.value or {}
     operation = Operation.DELETE if _is_deletion(change) else Operation.ALTER_CONFIGS
     details: dict[str, str | int | bool | None]
@@ -68,5 +68,5 @@ def _action_of(change: Change) -> Action:
         case _:
             raise InvalidRecord(f"the keytype {change.keytype!r} is not written")
     if change.subject is None:
-        return Action(operation, ResourceType.CLUSTER, CLUSTER_NAME, details)
-    return Action(operation, ResourceType.SUBJECT, change.subject, details)
+        return RegistryAction(operation, ResourceType.CLUSTER, CLUSTER_NAME, details)
+    return RegistryAction(operation, ResourceType.SUBJECT, change.subject, details)

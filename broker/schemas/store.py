@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 from broker.control.errors import ClientLeft
 from broker.control.requests import NewTopic
 from broker.control.topic_creation import (
-    CreationWarning,
+    CreationFailureLog,
     ReservedNames,
     not_created_text,
     reserved_error,
@@ -53,14 +53,14 @@ RESERVED_NAME_CHECKS_MAX: Final = 5
 """How often to check whether the topic's name is reserved for a restore. Each attempt waits for a
 second if the broker has not read its archive yet.
 """
-SURVEY_SECONDS_MAX: Final = 2.0
-SURVEY_VALID_MS: Final = 1_000
+OTHER_REGISTRY_CHECK_TIMEOUT_SECONDS: Final = 2.0
+OTHER_REGISTRY_CHECK_VALID_MS: Final = 1_000
 """How long a survey that found no other registry stays valid. Another registry needs longer than
 this from joining its group to its first write.
 """
 REGISTRY_PROTOCOL: Final = "sr"
 """The protocol type of the group in which Confluent's registry and Karapace elect their writer."""
-CONFIGS: Final = {
+SCHEMAS_TOPIC_CONFIGS: Final = {
     "cleanup.policy": "compact",
     "max.message.bytes": str(4 * 1024 * 1024),
     "unclean.leader.election.enable": "false",
@@ -118,7 +118,7 @@ class SchemaStore:
         self._call_other = call
         self._leader = SchemasLeader(clock, self._check_no_other_registry)
         self._survey_valid_until_ms = -math.inf
-        self._warning = CreationWarning()
+        self._warning = CreationFailureLog()
 
     async def end(self) -> tuple[bytes, int]:
         """Return the position after the last acknowledged write."""
@@ -280,7 +280,9 @@ class SchemaStore:
     async def _create_topic(self) -> None:
         broker_count = len(self._metadata.state.brokers)
         count = max(self._replica_count_min, min(_REPLICAS_WANTED, broker_count))
-        new = NewTopic(self.topic, partition_count=1, replication_factor=count, configs=CONFIGS)
+        new = NewTopic(
+            self.topic, partition_count=1, replication_factor=count, configs=SCHEMAS_TOPIC_CONFIGS
+        )
         try:
             [result] = await self._controller.create_topics([new], timeout_ms=_TIMEOUT_MS)
         except ProtocolError as error:
@@ -323,11 +325,11 @@ class SchemaStore:
                         f"Send changes to it, or stop it. If it does not write topic "
                         f"'{self.topic}', add the group to http.schemas.ignored.groups"
                     )
-        self._survey_valid_until_ms = self._clock.now_ms() + SURVEY_VALID_MS
+        self._survey_valid_until_ms = self._clock.now_ms() + OTHER_REGISTRY_CHECK_VALID_MS
 
     async def _list_registry_groups(self, broker_id: int, is_strict: bool) -> Sequence[str]:
         try:
-            async with asyncio.timeout(SURVEY_SECONDS_MAX):
+            async with asyncio.timeout(OTHER_REGISTRY_CHECK_TIMEOUT_SECONDS):
                 return (await self._call(broker_id, SchemasRequest(is_survey=True))).registry_groups
         except (ProtocolError, TimeoutError) as error:
             if not is_strict:

@@ -21,7 +21,11 @@ from collections.abc import Mapping
 from typing import Final, Protocol
 
 from broker.schemas.refusal_log import RefusalLog
-from broker.schemas.validation_pattern import WINDOW_BYTES, compile_run_pattern, match_schema_ids
+from broker.schemas.validation_pattern import (
+    WINDOW_BYTES,
+    compile_same_id_pattern,
+    match_schema_ids,
+)
 from broker.schemas.validation_records import (
     SCHEMAS_MAX,
     SchemaId,
@@ -40,7 +44,7 @@ from storage.log.message_rules import (
     prepare,
     too_large_error,
 )
-from storage.process.slicing import BriefPace, Pace, TooLong, wait
+from storage.process.slicing import BriefPace, Pace, WorkTooLong, wait
 from storage.process.threads import decompressed_records
 
 _CACHED_IDS_MAX: Final = 20_000
@@ -74,7 +78,7 @@ class SchemaValidator:
         while the registry's state contains the same version object, and the name is still the
         version's subject or an alias of that subject.
         """
-        self._runs: dict[str, re.Pattern[bytes] | None] = {}
+        self._id_patterns: dict[str, re.Pattern[bytes] | None] = {}
         """The regular expressions that extract schema ids (validation_pattern.py), by part.
 
         An entry is None while a thread compiles it.
@@ -82,7 +86,7 @@ class SchemaValidator:
         self.worker = Worker()
         self.refusals = RefusalLog()
 
-    def accepts_at_once(self, topic: str, batch: memoryview, config: LogConfig) -> bool:
+    def accepts_on_fast_path(self, topic: str, batch: memoryview, config: LogConfig) -> bool:
         """Return whether this is a small, uncompressed batch whose ids were accepted before.
 
         This shortcut saves a third of the cost of `prepare`. The caller need not have checked the
@@ -94,7 +98,7 @@ class SchemaValidator:
         ):
             return False
         for rule in config.schema_rules:
-            pattern = None if rule.is_full else self._runs.get(rule.part)
+            pattern = None if rule.is_full else self._id_patterns.get(rule.part)
             matched = pattern and pattern.match(batch, HEADER_SIZE)
             if not matched or matched.end() != len(batch):
                 return False
@@ -115,7 +119,7 @@ class SchemaValidator:
         """Check a batch against the topic's schema rules.
 
         Returns the prepared batch. If the batch is rejected, the result's `outcome` is the error.
-        If `pace` is None, the check cannot pause, and raises TooLong unless it finishes quickly.
+        If `pace` is None, the check cannot pause, and raises WorkTooLong unless it finishes quickly.
 
         The error is returned and not raised, because the log first checks for duplicates. A
         producer's retry of a stored batch thus succeeds even if the schema was deleted in between.
@@ -124,7 +128,7 @@ class SchemaValidator:
         """
         if pace is None:
             if any(rule.is_full for rule in config.schema_rules):
-                raise TooLong
+                raise WorkTooLong
             pace = BriefPace()
         prepared = prepared or prepare(batch, config, timestamp_ms, pace)
         if isinstance(prepared.outcome, ProtocolError):
@@ -163,7 +167,7 @@ class SchemaValidator:
         }
         if not all(versions.values()):
             if isinstance(pace, BriefPace):
-                raise TooLong
+                raise WorkTooLong
             if any(
                 schema_id is not None and version is None for schema_id, version in versions.items()
             ):
@@ -196,12 +200,13 @@ class SchemaValidator:
                 raise _refusal(faults, header)
 
     def _read_schema_ids(self, data: Buffer, count: int, part: str, pace: Pace) -> set[SchemaId]:
-        if part not in self._runs:
-            self._runs[part] = None
+        if part not in self._id_patterns:
+            self._id_patterns[part] = None
             threading.Thread(
-                target=lambda: self._runs.update({part: compile_run_pattern(part)}), daemon=True
+                target=lambda: self._id_patterns.update({part: compile_same_id_pattern(part)}),
+                daemon=True,
             ).start()
-        pattern = self._runs[part]
+        pattern = self._id_patterns[part]
         schema_ids = pattern and match_schema_ids(pattern, data, count, pace.step, SCHEMAS_MAX)
         return schema_ids or read_schema_ids(data, count, part, pace.step)
 

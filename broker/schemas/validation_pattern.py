@@ -23,13 +23,13 @@ from ottla.record.compression import Buffer
 
 _VARINT: Final = rb"[\x80-\xff]{0,9}+[\0-\x7f]"
 _SHORT_VARINT: Final = rb"[\x80-\xff]?+[\0-\x7f]"
-_NULL: Final = rb"\x01"
-_FRAME_BYTES: Final = 5
+_NULL_FIELD_PATTERN: Final = rb"\x01"
+_SCHEMA_ID_PREFIX_BYTES: Final = 5
 _HEADERS_MAX: Final = 4
 _ONE_BYTE_LENGTHS: Final = 64
 """A zig-zag varint of one byte encodes the lengths below this."""
 _VARINT_CONTINUES: Final = 0x80
-_RECORDS_PER_MICROSECOND: Final = 3
+_RECORDS_MATCHED_PER_MICROSECOND: Final = 3
 WINDOW_BYTES: Final = 32 << 10
 """How many bytes one match reads. A match takes under a millisecond, even with the smallest
 records.
@@ -58,13 +58,13 @@ def _long_field_pattern() -> bytes:
     return b"|".join(branches)
 
 
-def compile_run_pattern(part: str) -> re.Pattern[bytes]:
+def compile_same_id_pattern(part: str) -> re.Pattern[bytes]:
     """Compile a pattern for consecutive records whose `part` starts with the same schema id.
 
     `part` is "key" or "value". Group 1 captures the id. Compiling takes about 0.1 s.
     """
     record_prefix = _VARINT + b"." + _VARINT + _VARINT
-    small = rb"(?:%s|%s)" % (_NULL, _short_field_pattern())
+    small = rb"(?:%s|%s)" % (_NULL_FIELD_PATTERN, _short_field_pattern())
     header = rb"(?!.__(?:key|value)_schema_id)(?:%s)%s" % (_short_field_pattern(), small)
     headers = b"|".join(
         rb"\x%02x(?:%s){%d}" % (2 * count, header, count) for count in range(1, _HEADERS_MAX + 1)
@@ -74,7 +74,7 @@ def compile_run_pattern(part: str) -> re.Pattern[bytes]:
         before = record_prefix
         fields = rb"%s(?:%s)(?:%s|%s)" % (
             same_id,
-            _short_field_pattern(_FRAME_BYTES),
+            _short_field_pattern(_SCHEMA_ID_PREFIX_BYTES),
             _long_field_pattern(),
             small,
         )
@@ -84,12 +84,12 @@ def compile_run_pattern(part: str) -> re.Pattern[bytes]:
             small,
             same_id,
             _long_field_pattern(),
-            _short_field_pattern(_FRAME_BYTES),
-            _NULL,
+            _short_field_pattern(_SCHEMA_ID_PREFIX_BYTES),
+            _NULL_FIELD_PATTERN,
         )
     # The first record's part must not be null. Otherwise the bytes that follow it, such as the
     # header count and the next record, would be mistaken for an id.
-    first_id = rb"(?=%s(?!%s)%s(\0....))" % (before, _NULL, _SHORT_VARINT)
+    first_id = rb"(?=%s(?!%s)%s(\0....))" % (before, _NULL_FIELD_PATTERN, _SHORT_VARINT)
     # An atomic group replaces the possessive `++`, which Python before 3.11.5 gets wrong for a
     # group.
     return re.compile(
@@ -115,6 +115,6 @@ def match_schema_ids(
         schema_ids.add(int.from_bytes(matched[1]))
         end = matched.end()
         estimated_records = (end - position) * count // size
-        step(1 + estimated_records // _RECORDS_PER_MICROSECOND)
+        step(1 + estimated_records // _RECORDS_MATCHED_PER_MICROSECOND)
         position = end
     return schema_ids

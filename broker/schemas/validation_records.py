@@ -19,9 +19,9 @@ from ottla.schemas.wire import KEY_HEADER, VALUE_HEADER, Framed, unframe
 
 SCHEMAS_MAX: Final = 1_000
 """The most distinct schemas that the keys, or the values, of one batch may refer to."""
-_ID_FRAME_BYTES: Final = 5
+_SCHEMA_ID_PREFIX_BYTES: Final = 5
 """The size of the magic byte 0 followed by an id."""
-_FRAME_BYTES_MAX: Final = 17
+_SCHEMA_PREFIX_BYTES_MAX: Final = 17
 _RECORDS_PER_STEP: Final = 128
 _HEADERS_BYTES_MAX: Final = 4_096
 """The most bytes of a record's headers that the fast loop searches. Longer headers are read one by
@@ -41,7 +41,7 @@ def read_schema_ids(data: Buffer, count: int, part: str, step: WorkCallback) -> 
     Raises DecodeError.
     """
     try:
-        schema_ids = _leading_ids(data, count, part == "key", step)
+        schema_ids = _read_prefix_schema_ids(data, count, part == "key", step)
     except (IndexError, struct.error):
         schema_ids = None
     if schema_ids is None:
@@ -53,7 +53,7 @@ def read_schema_ids(data: Buffer, count: int, part: str, step: WorkCallback) -> 
     return schema_ids
 
 
-def _leading_ids(
+def _read_prefix_schema_ids(
     data: Buffer, count: int, is_key: bool, step: WorkCallback
 ) -> set[SchemaId] | None:
     """Return the ids at the start of the keys or values, several times as fast as
@@ -118,7 +118,7 @@ def _leading_ids(
                     return None
             if is_key:
                 at, length = key_at, key_length
-            if length >= _ID_FRAME_BYTES:
+            if length >= _SCHEMA_ID_PREFIX_BYTES:
                 if (frame := _unpack_frame(data, at)) != last:
                     magic, schema_id = frame
                     if magic != 0 or len(schema_ids) == SCHEMAS_MAX:
@@ -143,7 +143,7 @@ def iter_schema_frames(
     header_name = memoryview(name.encode())
     view = memoryview(data)
     at = 0
-    bytes_max = None if is_whole else _FRAME_BYTES_MAX
+    bytes_max = None if is_whole else _SCHEMA_PREFIX_BYTES_MAX
     for index in range(count):
         step(4)
         header = None

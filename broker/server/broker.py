@@ -37,7 +37,7 @@ from broker.control.requests import BrokerIdentity, DirectoryReport
 from broker.control.set_aside_reports import SetAsideReports
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
 from broker.coordinators.runtime.topic_settings import TopicSettings
-from broker.coordinators.transactions.admission import Admissions
+from broker.coordinators.transactions.admission import TransactionVerifier
 from broker.coordinators.transactions.channel import TransactionChannel
 from broker.coordinators.transactions.marker_writer import MarkerWriter
 from broker.coordinators.transactions.service import TransactionService
@@ -58,7 +58,7 @@ from broker.server.settings import NodeSettings
 from broker.server.settings.exposure import RegistryAddress
 from broker.server.settings.live import LiveSettings
 from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
-from broker.shares.lazy import LazyShareGroups, Shares
+from broker.shares.lazy import LazyShareGroups, LazyShareLeader
 from broker.shares.state.client import ShareStateClient
 from broker.shares.state.share_coordinator import ShareCoordinator
 from broker.tls.certificates import Reloadable
@@ -162,7 +162,7 @@ class Broker:
             node_id=settings.node_id,
         )
         share_groups = LazyShareGroups(self.groups, cache, self.share_states)
-        self.shares = Shares(
+        self.shares = LazyShareLeader(
             self.replicas, cache, self.share_states, self.dead_letters, settings.shares, clock
         )
         markers = MarkerWriter(
@@ -225,7 +225,9 @@ class Broker:
             transactions=self.transactions,
             transaction_gate=self.channel,
             markers=markers,
-            admissions=Admissions(self.channel, verifies=settings.transactions.verifies_partitions),
+            admissions=TransactionVerifier(
+                self.channel, verifies=settings.transactions.verifies_partitions
+            ),
             shares=self.shares,
             share_groups=share_groups,
             share_coordinator=self.share_coordinator,
@@ -603,7 +605,7 @@ def _broker_identity(settings: NodeSettings, logs: LogManager) -> BrokerIdentity
             for directory in logs.directories
             if not directory.offline
         ),
-        topic_ids=logs.found_topic_ids,
+        topic_ids=logs.sampled_topic_ids,
         offline_paths=tuple(directory.path for directory in logs.directories if directory.offline),
     )
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ottla.core.errors import ConfigError
-from storage.process.setting_fields import NEEDS_NOTHING, setting
+from storage.process.setting_fields import NO_PREREQUISITE, setting
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class ArchiveSettings:
         "The archive for backups and tiered storage, the same on every broker: a folder that "
         "exists, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Credentials "
         "come from the cloud's usual variables. Without a value: no archive.",
-        needs=NEEDS_NOTHING,
+        needs=NO_PREREQUISITE,
     )
     lag_ms_max: int = setting(
         "ottla.archive.lag.max.ms",

@@ -20,11 +20,11 @@ from storage.process.setting_fields import (
     ANY_ROLE,
     BROKER_ROLE,
     CONTROLLER_ROLE,
-    NEEDS_NOTHING,
-    SECTION,
-    SETTING,
+    NO_PREREQUISITE,
+    SECTION_METADATA_KEY,
+    SETTING_METADATA_KEY,
     TOPIC_DEFAULTS_FIELD,
-    VALUE_OF,
+    VALUE_OF_METADATA_KEY,
     SettingSpec,
     UpdateMode,
     update_mode,
@@ -37,7 +37,7 @@ TOPIC_SETTING_NAMES: Final[Mapping[str, str]] = {
 }
 """Maps the broker setting that holds a topic default to the name of the topic setting."""
 
-_TYPES: Final[Mapping[object, ConfigType]] = {
+_CONFIG_TYPE_BY_HINT: Final[Mapping[object, ConfigType]] = {
     bool: ConfigType.BOOLEAN,
     bool | None: ConfigType.BOOLEAN,
     int: ConfigType.LONG,  # LONG fits every number; the setting declares its own range
@@ -48,22 +48,25 @@ _TYPES: Final[Mapping[object, ConfigType]] = {
 
 def declared_settings(settings_type: type) -> Mapping[str, SettingSpec]:
     """Return all settings of a class by name, in declaration order. Topic defaults come last."""
-    return _declared(settings_type)
+    return _collect_setting_specs(settings_type)
 
 
 @cache
-def _declared(settings_type: type) -> Mapping[str, SettingSpec]:
+def _collect_setting_specs(settings_type: type) -> Mapping[str, SettingSpec]:
     specs: dict[str, SettingSpec] = {}
     receivers: list[tuple[str, str]] = []
     has_topic_defaults = False
     for holder, field, hint in _all_fields(settings_type):
         role, needs = _section_role_and_needs(settings_type, holder)
-        if VALUE_OF in field.metadata and SETTING not in field.metadata:
-            receivers.append((field.metadata[VALUE_OF], role))
+        if VALUE_OF_METADATA_KEY in field.metadata and SETTING_METADATA_KEY not in field.metadata:
+            receivers.append((field.metadata[VALUE_OF_METADATA_KEY], role))
         if TOPIC_DEFAULTS_FIELD in field.metadata:
             has_topic_defaults = True
-        elif SETTING in field.metadata and field.metadata[SETTING].name not in TOPIC_DEFAULTS:
-            spec: SettingSpec = field.metadata[SETTING]
+        elif (
+            SETTING_METADATA_KEY in field.metadata
+            and field.metadata[SETTING_METADATA_KEY].name not in TOPIC_DEFAULTS
+        ):
+            spec: SettingSpec = field.metadata[SETTING_METADATA_KEY]
             if spec.name in specs:
                 raise TypeError(f"{spec.name} is declared twice; use value_of() in one place")
             if spec.update_mode is UpdateMode.READ_ONLY:
@@ -84,14 +87,14 @@ def _section_role_and_needs(settings_type: type, holder: tuple[str, ...]) -> tup
 
     Each comes from the innermost enclosing section that declares one.
     """
-    role, needs = ANY_ROLE, NEEDS_NOTHING
+    role, needs = ANY_ROLE, NO_PREREQUISITE
     for name in holder:
         field, settings_type = next(
             typed_field
             for typed_field in typed_fields(settings_type)
             if typed_field[0].name == name
         )
-        own_role, own_needs = field.metadata.get(SECTION, (None, None))
+        own_role, own_needs = field.metadata.get(SECTION_METADATA_KEY, (None, None))
         role = role if own_role is None else own_role
         needs = needs if own_needs is None else own_needs
     return role, needs
@@ -109,8 +112,11 @@ def values(settings: Any) -> Mapping[str, Any]:
             by_name |= {
                 name: value[topic] for name, topic in TOPIC_SETTING_NAMES.items() if topic in value
             }
-        elif SETTING in field.metadata and field.metadata[SETTING].name not in TOPIC_DEFAULTS:
-            by_name[field.metadata[SETTING].name] = value
+        elif (
+            SETTING_METADATA_KEY in field.metadata
+            and field.metadata[SETTING_METADATA_KEY].name not in TOPIC_DEFAULTS
+        ):
+            by_name[field.metadata[SETTING_METADATA_KEY].name] = value
     return by_name
 
 
@@ -130,9 +136,9 @@ def config_type(hint: object) -> ConfigType:
     """Return the type of setting that a field with this type hint accepts."""
     if get_origin(hint) is tuple:
         return ConfigType.LIST
-    if hint not in _TYPES:
+    if hint not in _CONFIG_TYPE_BY_HINT:
         raise TypeError(f"no setting can have the type {hint}")
-    return _TYPES[hint]
+    return _CONFIG_TYPE_BY_HINT[hint]
 
 
 def typed_fields(settings_type: type) -> Iterator[tuple[dataclasses.Field[Any], Any]]:
@@ -180,7 +186,7 @@ _TOPIC_DEFAULT_SPECS: Final = {
         config_type=config.config_type,
         allowed=config.allowed,
         role=CONTROLLER_ROLE if name in CLUSTER_WIDE_ONLY else BROKER_ROLE,
-        needs=NEEDS_NOTHING,
+        needs=NO_PREREQUISITE,
     )
     for name, config in TOPIC_DEFAULTS.items()
 }

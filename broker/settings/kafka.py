@@ -11,7 +11,7 @@ from broker.settings.toml_text import is_toml
 from ottla.core.text.properties import parse_properties
 from storage.process.setting_fields import SettingSpec
 
-RAISED_TO_MINIMUM: Final = frozenset(
+SETTINGS_RAISED_TO_MINIMUM: Final = frozenset(
     {
         "connections.max.idle.ms",
         "connections.max.reauth.ms",
@@ -48,7 +48,7 @@ _STORES_REASON: Final = (
 )
 _TUNING_REASON: Final = "Ottla has no such threads, buffers or intervals to tune"
 
-_NOT_NEEDED: Final = {
+_UNNEEDED_SETTING_REASONS: Final = {
     r"controller\.listener\.names|inter\.broker\.listener\.name|early\.start\.listeners": (
         _NODE_LISTENERS_REASON
     ),
@@ -77,7 +77,7 @@ _NOT_NEEDED: Final = {
     ),
 }
 """Why a Kafka setting can be left out, by a regular expression for the whole name."""
-_NOT_OFFERED: Final = {
+_UNSUPPORTED_SETTING_REASONS: Final = {
     r"principal\.builder\.class": _PRINCIPALS_REASON,
     r"(listener\.name\..*)?sasl\.(jaas\.config|.*\.(class|callbacks?))": _NO_JAVA_CLASSES_REASON,
     r"(listener\.name\..*)?sasl\.kerberos\..*": "there is no Kerberos (GSSAPI)",
@@ -110,7 +110,7 @@ KAFKA_ALIASES: Final[Mapping[str, tuple[str, int]]] = {
 
 The entries are in Kafka's order of precedence.
 """
-UNSOLVED_MARKER: Final = "unsolved.problems"
+INCOMPLETE_CONVERSION_KEY: Final = "unsolved.problems"
 """The key that marks a settings file as incompletely converted from Kafka's.
 
 It is not a setting, so no node starts while the file contains it.
@@ -119,17 +119,17 @@ It is not a setting, so no node starts while the file contains it.
 
 def explain_kafka_setting(name: str) -> str | None:
     """Explain to the user why Ottla lacks Kafka's setting `name`. Returns None for other names."""
-    if name == UNSOLVED_MARKER:
+    if name == INCOMPLETE_CONVERSION_KEY:
         return "solve what the comments above this line describe, and then remove the line"
     if name in KAFKA_ALIASES:
         ottla_name, factor = KAFKA_ALIASES[name]
         return f"it is called {ottla_name} here" + (", in milliseconds" if factor > 1 else "")
-    return explain_unsupported(name) or _reason(_NOT_NEEDED, name)
+    return explain_unsupported(name) or _reason(_UNNEEDED_SETTING_REASONS, name)
 
 
 def explain_unsupported(name: str) -> str | None:
     """Explain why Ottla cannot offer the effect of Kafka's setting `name`, or return None."""
-    return _reason(_NOT_OFFERED, name)
+    return _reason(_UNSUPPORTED_SETTING_REASONS, name)
 
 
 def _reason(reasons: Mapping[str, str], name: str) -> str | None:

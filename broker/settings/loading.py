@@ -26,7 +26,7 @@ from broker.settings.declared import (
     typed_fields,
     values,
 )
-from broker.settings.kafka import RAISED_TO_MINIMUM, explain_unsupported
+from broker.settings.kafka import SETTINGS_RAISED_TO_MINIMUM, explain_unsupported
 from broker.settings.listener_names import ListenerSetting
 from ottla.core.configs.broker_configs import TOPIC_DEFAULTS
 from ottla.core.configs.config_spec import ConfigType
@@ -38,7 +38,7 @@ from storage.process.setting_fields import (
     EXPLICIT_NAMES_FIELD,
     LISTENER_VALUES_FIELD,
     TOPIC_DEFAULTS_FIELD,
-    VALUE_OF,
+    VALUE_OF_METADATA_KEY,
     SettingSpec,
     environment_name,
 )
@@ -65,7 +65,7 @@ class LoadedSettings(Generic[Settings]):
     settings: Settings
     sources: Mapping[str, str]
     unknown_variables: tuple[str, ...]
-    of_listeners: Mapping[ListenerSetting, Any]
+    listener_overrides: Mapping[ListenerSetting, Any]
     """The values of the per-listener settings, `listener.name.NAME.*`."""
 
     def describe(self) -> list[str]:
@@ -78,7 +78,7 @@ class LoadedSettings(Generic[Settings]):
         ]
         lines += [
             (listener_setting.name, listener_setting.spec, value)
-            for listener_setting, value in self.of_listeners.items()
+            for listener_setting, value in self.listener_overrides.items()
         ]
         return [
             f"{name} = {_display_value(spec, value)}  ({self.sources[name]})"
@@ -196,7 +196,7 @@ def read_with_unit(spec: SettingSpec, value: Any, where: str) -> Any:
         value = setting_value(spec.name, value) if isinstance(value, str) else value
     except ConfigError as error:
         raise ConfigError(f"{where}: {error}") from None
-    if spec.name in RAISED_TO_MINIMUM and spec.minimum is not None:
+    if spec.name in SETTINGS_RAISED_TO_MINIMUM and spec.minimum is not None:
         with contextlib.suppress(ValueError):  # read_value reports it
             value = max(convert(value, spec.config_type), spec.minimum)
     if isinstance(value, str) and value.lower() in spec.choices:
@@ -215,7 +215,7 @@ def with_texts(settings: Settings, texts: Mapping[str, str]) -> Settings:
         if name not in known:
             raise ConfigError(f"unknown setting '{name}'{_suggestion(name, known)}")
         found[name] = read_value(known[name], text, "set at run time")
-    return with_values(settings, found)
+    return override_with_values(settings, found)
 
 
 def _constructor_arguments(
@@ -236,30 +236,34 @@ def _constructor_arguments(
         elif TOPIC_DEFAULTS_FIELD in field.metadata:
             arguments[field.name] = _topic_defaults(by_name)
         elif LISTENER_VALUES_FIELD in field.metadata:
-            arguments[field.name] = _by_listener(listener_values)
-        elif field.metadata.get(VALUE_OF) in by_name:
-            arguments[field.name] = _convert_to_field_type(by_name[field.metadata[VALUE_OF]], hint)
+            arguments[field.name] = _group_by_listener(listener_values)
+        elif field.metadata.get(VALUE_OF_METADATA_KEY) in by_name:
+            arguments[field.name] = _convert_to_field_type(
+                by_name[field.metadata[VALUE_OF_METADATA_KEY]], hint
+            )
     return arguments
 
 
-def _by_listener(listener_values: Mapping[ListenerSetting, Any]) -> dict[str, dict[str, Any]]:
+def _group_by_listener(listener_values: Mapping[ListenerSetting, Any]) -> dict[str, dict[str, Any]]:
     by_listener: dict[str, dict[str, Any]] = {}
     for setting, value in listener_values.items():
         by_listener.setdefault(setting.listener, {})[setting.spec.name] = value
     return by_listener
 
 
-def with_values(settings: Settings, found: Mapping[str, Any]) -> Settings:
+def override_with_values(settings: Settings, found: Mapping[str, Any]) -> Settings:
     """Return a copy of `settings` with the values in `found`, which must have the right types."""
     changes: dict[str, Any] = {}
     for field, hint in typed_fields(type(settings)):
         value = getattr(settings, field.name)
         if is_settings_class(hint):
-            changes[field.name] = with_values(value, found)
+            changes[field.name] = override_with_values(value, found)
         elif TOPIC_DEFAULTS_FIELD in field.metadata:
             changes[field.name] = {**value, **_topic_defaults(found)}
-        elif field.metadata.get(VALUE_OF) in found:
-            changes[field.name] = _convert_to_field_type(found[field.metadata[VALUE_OF]], hint)
+        elif field.metadata.get(VALUE_OF_METADATA_KEY) in found:
+            changes[field.name] = _convert_to_field_type(
+                found[field.metadata[VALUE_OF_METADATA_KEY]], hint
+            )
     return dataclasses.replace(settings, **changes)  # type: ignore[type-var]
 
 

@@ -12,7 +12,7 @@ from storage.process.setting_fields import (
     ANY_ROLE,
     BROKER_ROLE,
     CONTROLLER_ROLE,
-    NEEDS_NOTHING,
+    NO_PREREQUISITE,
     section,
     setting,
 )
@@ -57,7 +57,7 @@ class IdentitySettings:
         "The folder in which a controller keeps the metadata of the cluster.",
         role=CONTROLLER_ROLE,
     )
-    shares_settings: bool = setting(
+    is_shared_between_roles: bool = setting(
         "settings.shared",
         False,
         "Nodes of both roles receive these settings, so a node does not warn about those that only "
@@ -260,7 +260,7 @@ class WebSettings:
         "http.schemas.topic",
         "_schemas",
         "The topic in which the schema registry stores its schemas. Set the same on all brokers.",
-        needs=NEEDS_NOTHING,
+        needs=NO_PREREQUISITE,
     )
     schemas_ignored_groups: tuple[str, ...] = setting(
         "http.schemas.ignored.groups",

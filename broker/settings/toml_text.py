@@ -12,7 +12,9 @@ from typing import Any, Final
 from ottla.core.errors import ConfigError
 from ottla.core.text.toml_files import parse_toml
 
-_TYPOGRAPHIC: Final = re.compile("[\u2018\u2019\u201c\u201d\u201e\u00ab\u00bb\u00a0\u202f]")
+_TYPOGRAPHIC_CHARACTERS: Final = re.compile(
+    "[\u2018\u2019\u201c\u201d\u201e\u00ab\u00bb\u00a0\u202f]"
+)
 
 
 def parse(text: str, file_name: str) -> dict[str, Any]:
@@ -87,7 +89,7 @@ def _typographic_hint(text: str, error: ValueError) -> str:
     lines = text.split("\n")
     if line_match is None or int(line_match[1]) > len(lines):
         return ""
-    character_match = _TYPOGRAPHIC.search(lines[int(line_match[1]) - 1])
+    character_match = _TYPOGRAPHIC_CHARACTERS.search(lines[int(line_match[1]) - 1])
     if character_match is None:
         return ""
     plain = "a plain blank" if character_match[0].isspace() else "a plain quotation mark"

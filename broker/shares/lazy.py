@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(slots=True)
-class Shares:
+class LazyShareLeader:
     """Creates the `ShareLeader` on first use, from these parts of the broker."""
 
     replicas: ReplicaManager

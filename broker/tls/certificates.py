@@ -29,7 +29,7 @@ CHECKS_BEFORE_RETRY: Final = 15
 
 Their certificate may only have been not yet valid.
 """
-_NO_CHECK_TIME: Final = 0x200000
+_X509_NO_CHECK_TIME_FLAG: Final = 0x200000
 """X509_V_FLAG_NO_CHECK_TIME of OpenSSL, which Python's ssl does not name."""
 
 T = TypeVar("T")
@@ -256,7 +256,7 @@ def expiry_timestamp(
 
     dialing = client_context_trusting(certificate)
     dialing.check_hostname = False
-    dialing.verify_flags |= _NO_CHECK_TIME
+    dialing.verify_flags |= _X509_NO_CHECK_TIME_FLAG
     try:
         peer_certificate = handshake_in_memory(serving, dialing).getpeercert()
     except ssl.SSLError:

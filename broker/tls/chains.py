@@ -17,8 +17,10 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import Encoding
 
 CHAIN_LENGTH_MAX: Final = 10
-_CERTIFICATE: Final = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
-_TRUSTED_FOR_TLS: Final = bytes.fromhex("3016 3014 06082b06010505070301 06082b06010505070302")
+_PEM_CERTIFICATE_PATTERN: Final = re.compile(
+    rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----"
+)
+_TLS_TRUST_DER_SUFFIX: Final = bytes.fromhex("3016 3014 06082b06010505070301 06082b06010505070302")
 """What `openssl x509 -addtrust serverAuth -addtrust clientAuth` appends to a certificate."""
 
 
@@ -29,7 +31,7 @@ def certificates_in(pem: bytes) -> list[x509.Certificate]:
     accept them.
     """
     certificates = []
-    for block in _CERTIFICATE.findall(pem):
+    for block in _PEM_CERTIFICATE_PATTERN.findall(pem):
         with contextlib.suppress(ValueError, x509.InvalidVersion):
             certificates.append(x509.load_pem_x509_certificate(block))
     return certificates
@@ -81,17 +83,19 @@ class Authorities:
             authority for authority in self._all if authority.issuer != authority.subject
         ]
         issuer_names = {authority.issuer for authority in self._intermediates}
-        self._parents = [authority for authority in self._all if authority.subject in issuer_names]
-        self.restricts_roots = bool(self._parents)
+        self._parent_authorities = [
+            authority for authority in self._all if authority.subject in issuer_names
+        ]
+        self.restricts_roots = bool(self._parent_authorities)
 
-    def for_grpc(self) -> bytes:
+    def pem_for_grpc(self) -> bytes:
         """Return the file's content in the form for gRPC.
 
         gRPC's BoringSSL ends a chain at an intermediate authority only if that authority is marked
         as trusted.
         """
         plain = to_der(self._intermediates)
-        marked = (ssl.DER_cert_to_PEM_cert(der + _TRUSTED_FOR_TLS) for der in plain)
+        marked = (ssl.DER_cert_to_PEM_cert(der + _TLS_TRUST_DER_SUFFIX) for der in plain)
         text = "".join(marked).replace(" CERTIFICATE-----", " TRUSTED CERTIFICATE-----")
         # Put the marked copies first, because gRPC uses the first of two equal certificates.
         return text.encode() + self._pem
@@ -119,7 +123,7 @@ class Authorities:
         if not self.restricts_roots:
             return None
         path = self.path([x509.load_der_x509_certificate(der) for der in chain])
-        if path[-1] in self._all and (len(path) <= 2 or path[-1] not in self._parents):
+        if path[-1] in self._all and (len(path) <= 2 or path[-1] not in self._parent_authorities):
             return None
         return (
             f"its certificate is from {path[0].issuer.rfc4514_string()!r}, which is not among the "

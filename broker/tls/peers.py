@@ -61,7 +61,7 @@ class Revocations:
         self.list: Reloadable[RevocationList] = Reloadable(
             purpose, (path, authority), load, what="revocation list"
         )
-        self.open: weakref.WeakSet[_CheckedObject] = weakref.WeakSet()
+        self.open: weakref.WeakSet[_PeerCheckingSSLObject] = weakref.WeakSet()
 
     def fault(self, ids: Sequence[CertificateId]) -> str | None:
         """Return a text that names a revoked certificate among `ids`, or None if none is revoked.
@@ -90,7 +90,7 @@ class Revocations:
 def end_when_revoked(transport: asyncio.BaseTransport, end: Callable[[], None]) -> None:
     """Call the bound method `end` when the peer's certificate is revoked."""
     tls = transport.get_extra_info("ssl_object")
-    if isinstance(tls, _CheckedObject) and tls.ids:
+    if isinstance(tls, _PeerCheckingSSLObject) and tls.ids:
         tls.end = weakref.WeakMethod(end)
 
 
@@ -112,7 +112,7 @@ class PeerRefused(ssl.SSLError):
         return str(self.args[0])
 
 
-class _CheckedObject(ssl.SSLObject):
+class _PeerCheckingSSLObject(ssl.SSLObject):
     ids: tuple[CertificateId, ...] = ()
     end: weakref.WeakMethod[Callable[[], None]] | None = None
 
@@ -125,7 +125,7 @@ class _CheckedObject(ssl.SSLObject):
 class CheckedContext(ssl.SSLContext):
     """Checks the peer's chain for expiry and revocation at the end of each `wrap_bio` handshake."""
 
-    sslobject_class = _CheckedObject
+    sslobject_class = _PeerCheckingSSLObject
     revocations: Revocations | None = None
     chain_fault: Callable[[Sequence[bytes]], str | None] | None = None
     """Returns why a verified chain is refused, or None. The chain is in DER, with the peer's
@@ -152,7 +152,7 @@ class CheckedContext(ssl.SSLContext):
             self.options |= ssl.OP_NO_TICKET
             self.num_tickets = 0
 
-    def check(self, tls: _CheckedObject) -> None:
+    def check(self, tls: _PeerCheckingSSLObject) -> None:
         """Raise PeerRefused if the peer of a finished handshake is not accepted."""
         if self.refused_suites:
             cipher = tls.cipher()

@@ -33,7 +33,7 @@ class RevocationList:
     setting: str
     revoked: frozenset[CertificateId]
     warnings: tuple[str, ...]
-    editions: Mapping[str, tuple[datetime, int]]
+    newest_list_versions: Mapping[str, tuple[datetime, int]]
     """The date and the number of each issuer's newest list."""
 
     def after(self, previous: RevocationList) -> RevocationList:
@@ -43,8 +43,12 @@ class RevocationList:
         list revoked stay revoked. If an issuer's list is missing, they do not. Both cases add a
         warning.
         """
-        revoked, editions, warnings = set(self.revoked), dict(self.editions), list(self.warnings)
-        for issuer, edition in previous.editions.items():
+        revoked, editions, warnings = (
+            set(self.revoked),
+            dict(self.newest_list_versions),
+            list(self.warnings),
+        )
+        for issuer, edition in previous.newest_list_versions.items():
             dropped = {
                 certificate_id
                 for certificate_id in previous.revoked - self.revoked
@@ -65,7 +69,10 @@ class RevocationList:
                 revoked |= dropped
                 editions[issuer] = edition
         return replace(
-            self, revoked=frozenset(revoked), editions=editions, warnings=tuple(warnings)
+            self,
+            revoked=frozenset(revoked),
+            newest_list_versions=editions,
+            warnings=tuple(warnings),
         )
 
     def fault(self, ids: Iterable[CertificateId]) -> str | None:

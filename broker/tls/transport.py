@@ -24,7 +24,7 @@ from broker.ports.connecting import PendingConnection
 
 RECORD_BYTES: Final = 16 * 1024
 """The most plaintext in one record (RFC 8446, section 5.1)."""
-_ENCRYPTED_BYTES: Final = RECORD_BYTES + 128
+_ENCRYPTED_RECORD_BYTES: Final = RECORD_BYTES + 128
 """The size of a full TLS record after encryption with the usual suites. A longer record is passed
 to OpenSSL in two pieces.
 """
@@ -40,7 +40,7 @@ class _Buffers(threading.local):
     """
 
     def __init__(self) -> None:
-        self.encrypted = memoryview(bytearray(READ_BYTES_MAX + _ENCRYPTED_BYTES))
+        self.encrypted = memoryview(bytearray(READ_BYTES_MAX + _ENCRYPTED_RECORD_BYTES))
         self.plain = memoryview(bytearray(4 * RECORD_BYTES))
 
 
@@ -99,7 +99,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._encrypted = _buffers.encrypted
         self._plain_transport: asyncio.Transport
-        self._rest = b""
+        self._undelivered_bytes = b""
         """The bytes that were received before a pause, and are not yet in `_incoming`."""
         self._last_write_bytes = 0
         self._is_paused = False
@@ -114,9 +114,9 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
 
     def get_buffer(self, sizehint: int) -> memoryview:
         if self._handshake is not None or self._is_closing:
-            return self._encrypted[:_ENCRYPTED_BYTES]
+            return self._encrypted[:_ENCRYPTED_RECORD_BYTES]
         space = self._protocol.get_buffer(-1) if self._is_buffered else _buffers.plain
-        return self._encrypted[: len(space) + _ENCRYPTED_BYTES]
+        return self._encrypted[: len(space) + _ENCRYPTED_RECORD_BYTES]
 
     def buffer_updated(self, nbytes: int) -> None:
         if self._is_closing:
@@ -139,7 +139,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         protocol, self._protocol = self._protocol, None
-        self._is_closing, self._rest = True, b""
+        self._is_closing, self._undelivered_bytes = True, b""
         if self._closing_timer is not None:
             self._closing_timer.cancel()
         if self._handshake is None:
@@ -171,7 +171,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
 
     def _deliver(self, data: memoryview) -> None:
         """Decrypt the bytes that OpenSSL still holds, and then `data`, and pass them to the
-        protocol. If the protocol pauses reading, the remaining bytes are kept in `_rest`.
+        protocol. If the protocol pauses reading, the remaining bytes are kept in `_undelivered_bytes`.
         """
         incoming, protocol = self._incoming, self._protocol
         openssl: Any = self._tls  # the stubs lack the form of `read` that fills a buffer
@@ -182,7 +182,9 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             has_ended = False
             while has_more and filled < size:
                 if data:
-                    data = data[incoming.write(data[: _ENCRYPTED_BYTES - incoming.pending]) :]
+                    data = data[
+                        incoming.write(data[: _ENCRYPTED_RECORD_BYTES - incoming.pending]) :
+                    ]
                 try:
                     count = openssl.read(size - filled, space[filled:] if filled else space)
                 except ssl.SSLWantReadError:
@@ -204,7 +206,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             if has_ended and not self._is_paused:
                 self._on_close_notify()
         if data:
-            self._rest = data.tobytes()
+            self._undelivered_bytes = data.tobytes()
         if self._outgoing.pending and not self.is_closing():  # OpenSSL responds to some messages
             if self._plain_transport.get_write_buffer_size() > 16 * READ_BYTES_MAX:
                 self.abort()
@@ -289,7 +291,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         """Deliver the data that arrived before the pause, and only then resume reading
         the socket.
         """
-        rest, self._rest = self._rest, b""
+        rest, self._undelivered_bytes = self._undelivered_bytes, b""
         try:
             self._deliver(memoryview(rest))
         except Exception:

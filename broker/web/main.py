@@ -20,7 +20,7 @@ from typing import Final
 
 import msgspec
 
-from broker.http.routes import CONSOLE, is_registry
+from broker.http.routes import CONSOLE_PATH, is_registry
 from broker.http.site import messages
 from broker.http.site.messages import LENGTH_BYTES, Cancel, Reply, Request, Settings, encode_frame
 from broker.http.site.problems import Problem
@@ -112,7 +112,7 @@ class Server:
             try:
                 if is_registry(request.path):
                     self._registry.serve(exchange)
-                elif request.path.startswith(CONSOLE):
+                elif request.path.startswith(CONSOLE_PATH):
                     self._console.serve(exchange)
                 else:
                     self._api.serve(exchange)

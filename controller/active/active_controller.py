@@ -38,7 +38,7 @@ from typing import Final
 from controller import distance
 from controller.active import confirmations
 from controller.active.fencing import REDIAL_PAUSES_MS, RefusalProbe, ResponseProbe
-from controller.active.leases import TIMEOUT_LEASES_MAX, Leases
+from controller.active.leases import TIMEOUT_TO_LEASE_RATIO_MAX, Leases
 from controller.active.sessions import BrokerSession, Sessions
 from controller.active.succession import SearchingBrokers, Successor, SuccessorChooser
 from controller.decisions.bounds import ITEMS_MAX
@@ -66,7 +66,7 @@ from storage.process.tasks import repeat, start_in_group, unwrap_single_error
 logger = logging.getLogger(__name__)
 
 TICK_MS: Final = 50
-STALL_MS: Final = 4 * TICK_MS
+STALLED_TICK_GAP_MS: Final = 4 * TICK_MS
 """A longer gap between two ticks means that this process was paused."""
 PROPOSAL_TIMEOUT_MS: Final = 5_000
 RETRY_MS: Final = 50
@@ -131,8 +131,8 @@ class ActiveController:
         self._brokers_in_proposal: set[int] = set()
         """The brokers for which a command is being proposed."""
         self._group: asyncio.TaskGroup | None = None
-        image.add_broker_listener(self._on_broker)
-        image.add_removal_listener(self._on_removal)
+        image.add_broker_listener(self._on_registration_changed)
+        image.add_removal_listener(self._on_broker_unregistered)
         image.on_handover = lambda old_leader_id: self.confirmations.on_handover(
             old_leader_id, image.offset, clock.now_ms()
         )
@@ -323,7 +323,7 @@ class ActiveController:
         the broker will not begin a session, so it cannot be pinged over one.
         """
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(TIMEOUT_LEASES_MAX * self._settings.lease_ms / 1000):
+            async with asyncio.timeout(TIMEOUT_TO_LEASE_RATIO_MAX * self._settings.lease_ms / 1000):
                 if await self._responds(broker.internal_host, broker.internal_port):
                     self._on_pong(broker.broker_id, broker.broker_epoch)
 
@@ -337,7 +337,7 @@ class ActiveController:
         broker = self._image.state.brokers.get(session.broker_id)
         if broker is None or broker.broker_epoch != session.broker_epoch:
             return
-        if self.confirmations.on_heard(session.broker_id, session.known_offset):
+        if self.confirmations.on_broker_knows_offset(session.broker_id, session.known_offset):
             self._sessions.wake_all()
         if not broker.fenced:
             self._leases.renew(session.broker_id, session.broker_epoch, self._clock.now_ms())
@@ -362,7 +362,7 @@ class ActiveController:
             self._leases.cancel_ping(broker.broker_id)
             self._spawn(self._fence_if_refused(broker, REDIAL_PAUSES_MS))
 
-    def _on_broker(self, broker: BrokerRegistration) -> None:
+    def _on_registration_changed(self, broker: BrokerRegistration) -> None:
         """Update the session and the lease of a broker whose registration has changed."""
         session = self._sessions.get(broker.broker_id)
         if session is not None and session.broker_epoch != broker.broker_epoch:
@@ -381,7 +381,7 @@ class ActiveController:
             self._unfence_offsets.pop(broker.broker_id, None)
             self._leases.renew(broker.broker_id, broker.broker_epoch, self._clock.now_ms())
 
-    def _on_removal(self, broker_id: int) -> None:
+    def _on_broker_unregistered(self, broker_id: int) -> None:
         """Forget an unregistered broker.
 
         If it is still running, end its session so that it stops.
@@ -404,10 +404,10 @@ class ActiveController:
         """
         for pause_ms in pauses_ms:
             await asyncio.sleep(pause_ms / 1000)
-            if self._needs_no_dial(broker):
+            if self._is_dial_unnecessary(broker):
                 return
             if await self._is_dead(broker):
-                if not self._needs_no_dial(broker):
+                if not self._is_dial_unnecessary(broker):
                     await self._fence(broker.broker_id, broker.broker_epoch, "is dead")
                 return
 
@@ -422,7 +422,7 @@ class ActiveController:
             self.confirmations.on_dead(broker.broker_id)
         return is_dead
 
-    def _needs_no_dial(self, broker: BrokerRegistration) -> bool:
+    def _is_dial_unnecessary(self, broker: BrokerRegistration) -> bool:
         """Return whether there is no need to dial the broker: it is fenced, replaced or connected
         again, or this node is not the active controller.
         """
@@ -481,8 +481,8 @@ class ActiveController:
             self._voter.report_searching_brokers(searching)
         if self.controller_epoch is None:
             return
-        if gap_ms > STALL_MS:
-            self._leases.extend(gap_ms - STALL_MS, now_ms)
+        if gap_ms > STALLED_TICK_GAP_MS:
+            self._leases.extend(gap_ms - STALLED_TICK_GAP_MS, now_ms)
             self._succession.restart()
         for broker_id in self._leases.due_for_ping(now_ms):
             self._ping(broker_id, now_ms)

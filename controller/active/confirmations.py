@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 
 from controller.generated import control_pb2 as pb
 
-DURATION_MS_MAX: Final = 900
+CONFIRMATION_DURATION_MS_MAX: Final = 900
 """The longest duration of a confirmation.
 
 A broker that ignores pings is fenced after one second (leases.py), and its confirmation must have
@@ -46,7 +46,7 @@ class Confirmations:
     """
 
     def __init__(self, lease_ms: int) -> None:
-        self._duration_ms = min(DURATION_MS_MAX, lease_ms * 9 // 10)
+        self._duration_ms = min(CONFIRMATION_DURATION_MS_MAX, lease_ms * 9 // 10)
         self._until_ms: dict[int, int] = {}
         self._handovers: dict[int, tuple[int, int]] = {}
         """Maps each old leader to (the metadata offset of its latest handover, the time at which
@@ -67,7 +67,7 @@ class Confirmations:
     def on_handover(self, old_leader_id: int, offset: int, now_ms: int) -> None:
         self._handovers[old_leader_id] = (offset, now_ms)
 
-    def on_heard(self, broker_id: int, known_offset: int) -> bool:
+    def on_broker_knows_offset(self, broker_id: int, known_offset: int) -> bool:
         """Record that the broker has learned of all leaderships that it lost up to the metadata
         offset `known_offset`. Returns whether this completes a handover from that broker.
         """

@@ -11,12 +11,12 @@ A broker with a busy event loop still responds to pings. `ping_ms` can therefore
 than `lease_ms`.
 
 Both time-outs grow if the broker or this process has recently been slow (timeouts.py), up to
-TIMEOUT_LEASES_MAX times `lease_ms`. Time in which this process itself was paused does not count,
+TIMEOUT_TO_LEASE_RATIO_MAX times `lease_ms`. Time in which this process itself was paused does not count,
 because messages from that time may still be unread in its sockets.
 
 If all brokers fall silent together, the fault is probably on the controller's side. Fencing would
 shrink every ISR to one member, and no broker could take over. So no lease expires for up to
-TIMEOUT_LEASES_MAX times `lease_ms`, and all leases restart when the first broker is heard again.
+TIMEOUT_TO_LEASE_RATIO_MAX times `lease_ms`, and all leases restart when the first broker is heard again.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
-from controller.timeouts import DELAY_MARGIN_FACTOR, UsualDelay
+from controller.timeouts import DELAY_MARGIN_FACTOR, PeerDelayEstimator
 
 PING_AFTER_MS: Final = 250
 """A broker is pinged after this time without a sign of life."""
-TIMEOUT_LEASES_MAX: Final = 3
+TIMEOUT_TO_LEASE_RATIO_MAX: Final = 3
 """A time-out grows to at most this many times the duration of a lease. Three default leases equal
 Kafka's session time-out of 9 s.
 """
@@ -53,9 +53,9 @@ class _Lease:
 
 
 @dataclass(frozen=True, slots=True)
-class _Delays:
-    of_heartbeats: UsualDelay = field(default_factory=UsualDelay)
-    of_pongs: UsualDelay = field(default_factory=UsualDelay)
+class _BrokerDelays:
+    heartbeat_delay: PeerDelayEstimator = field(default_factory=PeerDelayEstimator)
+    pong_delay: PeerDelayEstimator = field(default_factory=PeerDelayEstimator)
 
 
 class Leases:
@@ -66,12 +66,12 @@ class Leases:
         self._ping_ms = ping_ms
         self._heartbeat_ms = heartbeat_ms
         self._leases: dict[int, _Lease] = {}
-        self._delays: defaultdict[int, _Delays] = defaultdict(_Delays)
+        self._delays: defaultdict[int, _BrokerDelays] = defaultdict(_BrokerDelays)
         """The usual delays of each broker. They outlive a lease, so that a slow broker is not
         fenced repeatedly.
         """
-        self._own_delay = UsualDelay()
-        self._safe_until_ms = 0
+        self._own_delay = PeerDelayEstimator()
+        self._earliest_expiry_ms = 0
         """No lease can expire before this time, so `expired` skips its scan until then."""
         self._all_silent_until_ms: int | None = None
         """While all brokers are silent, the time until which fencing is postponed.
@@ -84,13 +84,13 @@ class Leases:
         lease = self._leases.get(broker_id)
         if lease is not None and lease.broker_epoch > broker_epoch:
             return
-        self._end_all_silent(now_ms)
+        self._restart_after_total_silence(now_ms)
         if lease is not None and lease.broker_epoch == broker_epoch:
             late_ms = now_ms - lease.renewed_at_ms - self._heartbeat_ms
-            self._delays[broker_id].of_heartbeats.note(late_ms, now_ms)
+            self._delays[broker_id].heartbeat_delay.note(late_ms, now_ms)
             self.pong(broker_id, broker_epoch, now_ms)
         self._leases[broker_id] = _Lease(broker_epoch, now_ms, now_ms)
-        self._safe_until_ms = min(self._safe_until_ms, now_ms + self._lease_ms)
+        self._earliest_expiry_ms = min(self._earliest_expiry_ms, now_ms + self._lease_ms)
 
     def end(self, broker_id: int) -> None:
         """Remove the lease of a broker that is fenced."""
@@ -105,7 +105,7 @@ class Leases:
         self._leases.clear()
         self._all_silent_until_ms = None
 
-    def _end_all_silent(self, now_ms: int) -> None:
+    def _restart_after_total_silence(self, now_ms: int) -> None:
         """Restart all leases if all brokers were silent and one has just been heard.
 
         The other brokers may need longer to reconnect, so no broker is pinged for the duration of
@@ -150,7 +150,7 @@ class Leases:
         """Record that the broker was pinged and must respond."""
         if (lease := self._leases.get(broker_id)) is not None:
             lease.pinged_at_ms = now_ms
-            self._safe_until_ms = min(self._safe_until_ms, now_ms + self._ping_ms)
+            self._earliest_expiry_ms = min(self._earliest_expiry_ms, now_ms + self._ping_ms)
 
     def pong(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
         """Record that the broker responded to a ping."""
@@ -158,8 +158,8 @@ class Leases:
         if lease is None or lease.broker_epoch != broker_epoch or lease.pinged_at_ms is None:
             return
         if not self.are_all_silent:
-            self._delays[broker_id].of_pongs.note(now_ms - lease.pinged_at_ms, now_ms)
-        self._end_all_silent(now_ms)
+            self._delays[broker_id].pong_delay.note(now_ms - lease.pinged_at_ms, now_ms)
+        self._restart_after_total_silence(now_ms)
         lease.pinged_at_ms = None
         lease.alive_at_ms = now_ms
 
@@ -195,19 +195,21 @@ class Leases:
 
         No lease expires within `silence_ms_min` of its last heartbeat (distance.py).
         """
-        if now_ms < self._safe_until_ms:
+        if now_ms < self._earliest_expiry_ms:
             return []
-        self._safe_until_ms = min(map(self._earliest_end_ms, self._leases.values()), default=now_ms)
+        self._earliest_expiry_ms = min(
+            map(self._earliest_end_ms, self._leases.values()), default=now_ms
+        )
         found = []
         for broker_id, lease in self._leases.items():
             if now_ms - lease.renewed_at_ms < silence_ms_min:
                 continue
             delays = self._delays[broker_id]
             if self._has_timed_out(
-                lease.renewed_at_ms, self._lease_ms, delays.of_heartbeats, now_ms
+                lease.renewed_at_ms, self._lease_ms, delays.heartbeat_delay, now_ms
             ):
                 found.append((broker_id, lease.broker_epoch, ExpiryReason.NO_HEARTBEAT))
-            elif self._has_timed_out(lease.pinged_at_ms, self._ping_ms, delays.of_pongs, now_ms):
+            elif self._has_timed_out(lease.pinged_at_ms, self._ping_ms, delays.pong_delay, now_ms):
                 found.append((broker_id, lease.broker_epoch, ExpiryReason.NO_PONG))
         return [] if found and self._suspects_own_isolation(now_ms) else found
 
@@ -219,7 +221,7 @@ class Leases:
             if len(self._leases) < 2 or any(self.is_heard(key, now_ms) for key in self._leases):
                 return False
             renewed_ms = max(lease.renewed_at_ms for lease in self._leases.values())
-            self._all_silent_until_ms = renewed_ms + TIMEOUT_LEASES_MAX * self._lease_ms
+            self._all_silent_until_ms = renewed_ms + TIMEOUT_TO_LEASE_RATIO_MAX * self._lease_ms
         return now_ms < self._all_silent_until_ms
 
     def _earliest_end_ms(self, lease: _Lease) -> int:
@@ -229,12 +231,12 @@ class Leases:
         return min(end_ms, lease.pinged_at_ms + self._ping_ms)
 
     def _has_timed_out(
-        self, since_ms: int | None, least_ms: int, delay: UsualDelay, now_ms: int
+        self, since_ms: int | None, least_ms: int, delay: PeerDelayEstimator, now_ms: int
     ) -> bool:
         if since_ms is None or now_ms - since_ms < least_ms:
             return False
         return all(
             now_ms - since_ms
-            >= usual.timeout_ms(now_ms, least_ms, TIMEOUT_LEASES_MAX * self._lease_ms)
+            >= usual.timeout_ms(now_ms, least_ms, TIMEOUT_TO_LEASE_RATIO_MAX * self._lease_ms)
             for usual in (delay, self._own_delay)
         )

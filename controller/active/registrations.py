@@ -32,7 +32,7 @@ for a moment, until its previous process is fenced.
 REPORTED_FOR_MS: Final = 60_000
 NO_SESSION_SUFFIX: Final = ", unless the first has ended and its lease has not"
 """The suffix of the error message if the registered broker has no session, and so may be dead."""
-UNKNOWN_QUORUM_STEPS: Final = (
+UNKNOWN_QUORUM_REMEDY_STEPS: Final = (
     manual_step(Action.MOUNT_DISK, "start the controllers with their old metadata folders"),
     *recovery_steps(None, "if those are lost"),
     manual_step(Action.EMPTY_FOLDER, "empty its log.dirs", loses_records=True).only_if(
@@ -83,7 +83,7 @@ def check_id_is_free(
         )
 
 
-def check_data_is_known(
+def check_logs_match_metadata(
     state: ClusterState, offset: int, command: pb.RegisterBroker, topic_ids: Sequence[Uuid]
 ) -> None:
     """Raise LOG_DIR_NOT_FOUND if this metadata does not describe the broker's logs.
@@ -127,7 +127,7 @@ def check_no_metadata_lost(
         )
 
 
-def problem_of(refusal: ProtocolError) -> Problem | None:
+def refusal_problem(refusal: ProtocolError) -> Problem | None:
     """Return the problem to report in the cluster's status for a refusal that this module raised.
 
     Returns None if the error code has no such problem.
@@ -139,7 +139,9 @@ def problem_of(refusal: ProtocolError) -> Problem | None:
             step = manual_step(Action.CHANGE_SETTINGS, remedy)
             return Problem.with_steps(ProblemKind.DUPLICATE_NODE_ID, cause, step)
         case ErrorCode.LOG_DIR_NOT_FOUND:
-            return Problem.with_steps(ProblemKind.UNKNOWN_QUORUM, cause, *UNKNOWN_QUORUM_STEPS)
+            return Problem.with_steps(
+                ProblemKind.UNKNOWN_QUORUM, cause, *UNKNOWN_QUORUM_REMEDY_STEPS
+            )
         case _:
             return None
 
@@ -152,7 +154,7 @@ class RefusedRegistrations:
         """Maps each incarnation to its problem and the times of its first and last refusal."""
 
     def note(self, command: pb.RegisterBroker, refusal: ProtocolError, now_ms: int) -> None:
-        problem = problem_of(refusal)
+        problem = refusal_problem(refusal)
         if problem is None:
             return
         _, first_ms, _ = self._recent.pop(command.incarnation_id, (problem, now_ms, now_ms))

@@ -27,7 +27,7 @@ from controller.decisions.upgrades import Software
 from controller.generated import control_pb2 as pb
 from controller.image import MetadataImage, Signal
 from controller.quorum.metadata_log import MetadataLog
-from controller.state_machine import EVENTS_PER_TURN
+from controller.state_machine import EVENTS_PER_LOOP_ITERATION
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -192,7 +192,7 @@ class SessionStreams:
                     message.time.CopyFrom(self._time.message())
                     message.wants_disks, session.wants_disks = session.wants_disks, False
                 await context.write(message)
-                if message.more or not number % EVENTS_PER_TURN:
+                if message.more or not number % EVENTS_PER_LOOP_ITERATION:
                     async with self._send_lock:
                         await asyncio.sleep(0)
             is_delayed = bool(handovers or session.unconfirmed)

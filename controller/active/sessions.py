@@ -24,8 +24,8 @@ from controller.generated import control_pb2 as pb
 from controller.image import MetadataImage, Signal, chunks_of
 from ottla.core.errors import ProtocolError
 
-UNANNOUNCED_BYTES_MAX: Final = 4 * 1024
-"""A larger message is preceded by an empty one: see `_with_empty_lead_in`."""
+LEAD_IN_THRESHOLD_BYTES: Final = 4 * 1024
+"""A larger message is preceded by an empty one: see `_with_empty_part_first`."""
 UNCONFIRMED_HEARTBEATS_MAX: Final = 64
 
 
@@ -152,20 +152,20 @@ def _chunked_responses(
     for chunk in chunks:
         if message.records:
             message.more = True
-            yield from _with_empty_lead_in(message)
+            yield from _with_empty_part_first(message)
             message = pb.SessionResponse(controller_epoch=controller_epoch, offset=offset)
         message.MergeFromString(chunk)
-    yield from _with_empty_lead_in(message)
+    yield from _with_empty_part_first(message)
 
 
-def _with_empty_lead_in(message: pb.SessionResponse) -> Iterator[pb.SessionResponse]:
+def _with_empty_part_first(message: pb.SessionResponse) -> Iterator[pb.SessionResponse]:
     """Yield the message, preceded by an empty part if the message is long.
 
     gRPC delivers a message only when it is complete, which can take long on a slow network link.
     The empty part arrives quickly and proves that the controller is alive. Without it, the broker
     would mistake a slow link for a silent controller.
     """
-    if message.ByteSize() > UNANNOUNCED_BYTES_MAX:
+    if message.ByteSize() > LEAD_IN_THRESHOLD_BYTES:
         yield pb.SessionResponse(
             controller_epoch=message.controller_epoch, offset=message.offset, more=True
         )

@@ -22,16 +22,16 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from typing import Final, NamedTuple
 
-SEARCH_MS: Final = 1_000
+REPEATED_SEARCH_WINDOW_MS: Final = 1_000
 """A broker searches if it asks twice within this time. The second request shows that it has
 received the first response."""
-SEARCHES_MAX: Final = 1_000
-PAUSE_MS_MIN: Final = 2_000
-PAUSE_MS_MAX: Final = 64_000
+SEARCHING_BROKERS_MAX: Final = 1_000
+HANDOVER_BACKOFF_MS_MIN: Final = 2_000
+HANDOVER_BACKOFF_MS_MAX: Final = 64_000
 """The pause after a handover doubles up to this time, in case a changing fault causes one handover
 after another.
 """
-PAUSE_RESET_MS: Final = 20_000
+HANDOVER_BACKOFF_RESET_MS: Final = 20_000
 """If no handover is needed for this long after a pause, the next pause is short again."""
 
 
@@ -44,15 +44,20 @@ class SearchingBrokers:
 
     def note(self, broker_id: int, now_ms: int) -> None:
         """Record that a broker has asked this controller which controller is active."""
-        if now_ms - self._asked_ms.get(broker_id, now_ms - SEARCH_MS) < SEARCH_MS:
+        if (
+            now_ms - self._asked_ms.get(broker_id, now_ms - REPEATED_SEARCH_WINDOW_MS)
+            < REPEATED_SEARCH_WINDOW_MS
+        ):
             self._repeated_ms[broker_id] = now_ms
-        if broker_id in self._asked_ms or len(self._asked_ms) < SEARCHES_MAX:
+        if broker_id in self._asked_ms or len(self._asked_ms) < SEARCHING_BROKERS_MAX:
             self._asked_ms[broker_id] = now_ms
 
     def broker_ids(self, now_ms: int) -> frozenset[int]:
         """Return the brokers that search, and forget those that have stopped."""
         for times_ms in (self._asked_ms, self._repeated_ms):
-            for broker_id in [key for key, ms in times_ms.items() if now_ms - ms >= SEARCH_MS]:
+            for broker_id in [
+                key for key, ms in times_ms.items() if now_ms - ms >= REPEATED_SEARCH_WINDOW_MS
+            ]:
                 del times_ms[broker_id]
         return frozenset(self._repeated_ms)
 
@@ -115,9 +120,11 @@ class SuccessorChooser:
         is_patient = not is_fencing_due and now_ms - self._outnumbered_since_ms < self._patience_ms
         if is_patient or now_ms - self._tried_ms < self._pause_ms:
             return None
-        if now_ms - self._tried_ms >= self._pause_ms + PAUSE_RESET_MS:
+        if now_ms - self._tried_ms >= self._pause_ms + HANDOVER_BACKOFF_RESET_MS:
             self._pause_ms = 0
-        self._pause_ms = min(max(2 * self._pause_ms, PAUSE_MS_MIN), PAUSE_MS_MAX)
+        self._pause_ms = min(
+            max(2 * self._pause_ms, HANDOVER_BACKOFF_MS_MIN), HANDOVER_BACKOFF_MS_MAX
+        )
         self._tried_ms = now_ms
         return max(
             candidates,

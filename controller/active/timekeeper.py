@@ -23,12 +23,12 @@ from typing import Final
 
 from ottla.core.clock import TOLERANCE_MS, ClusterTime
 
-JUMP_PER_WAIT: Final = 24
+JUMP_TO_WAIT_RATIO: Final = 24
 """The wait before a clock jump is accepted is the size of the jump divided by this number: one hour
 for a jump of one day.
 """
 WAIT_MS_MAX: Final = 24 * 3_600_000
-RESTART_MS_MAX: Final = 300_000
+CLOCK_JUMP_AT_START_MS_MAX: Final = 300_000
 """After a start, a clock is accepted if it is at most this far ahead of the stored time."""
 
 
@@ -54,7 +54,7 @@ class Timekeeper:
         clocks = sorted(timestamps_ms)
         before = self.time or ClusterTime(clocks[0])
         elapsed_ms = 0 if self._decided_ms is None else now_ms - self._decided_ms
-        ahead_ms_max = RESTART_MS_MAX if self._decided_ms is None else TOLERANCE_MS
+        ahead_ms_max = CLOCK_JUMP_AT_START_MS_MAX if self._decided_ms is None else TOLERANCE_MS
         expected_ms = before.timestamp_ms + elapsed_ms
         agreed = [
             first
@@ -68,7 +68,9 @@ class Timekeeper:
         jump_ms = clocks[0] - expected_ms
         waited_ms = elapsed_ms if is_active else 0
         wait_ms = before.wait_ms - waited_ms if before.wait_ms else 0
-        wait_ms = min(wait_ms + _wait_ms(jump_ms - before.jump_ms), _wait_ms(jump_ms))
+        wait_ms = min(
+            wait_ms + _wait_after_jump_ms(jump_ms - before.jump_ms), _wait_after_jump_ms(jump_ms)
+        )
         if agreed:
             self.time = ClusterTime(agreed[-1], has_majority=True)
         elif -TOLERANCE_MS <= jump_ms <= ahead_ms_max or wait_ms <= 0:
@@ -83,5 +85,5 @@ class Timekeeper:
         self.time, self._decided_ms = time, now_ms
 
 
-def _wait_ms(jump_ms: int) -> int:
-    return min(abs(jump_ms) // JUMP_PER_WAIT, WAIT_MS_MAX)
+def _wait_after_jump_ms(jump_ms: int) -> int:
+    return min(abs(jump_ms) // JUMP_TO_WAIT_RATIO, WAIT_MS_MAX)

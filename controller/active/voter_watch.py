@@ -21,7 +21,7 @@ from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 from storage.process.tasks import repeat
 
-WATCH_MS: Final = 100
+CHECK_INTERVAL_MS: Final = 100
 NO_LEADER_MS: Final = 15_000
 """A missing leader is reported after this time. An election takes at most a few seconds, even on a
 slow machine.
@@ -44,11 +44,11 @@ class VoterWatch:
         self._without_leader_ms = 0
 
     async def run(self) -> None:
-        """Check the voter every WATCH_MS, until cancelled."""
-        await repeat(WATCH_MS / 1000, self.check)
+        """Check the voter every CHECK_INTERVAL_MS, until cancelled."""
+        await repeat(CHECK_INTERVAL_MS / 1000, self.check)
 
     def check(self) -> None:
-        """Check whether the voter is stuck or knows no leader. Call this every WATCH_MS."""
+        """Check whether the voter is stuck or knows no leader. Call this every CHECK_INTERVAL_MS."""
         progress, now_ms = self._voter.progress(), self._clock.now_ms()
         self._thread_stall.observe(progress.turn, now_ms)
         self._disk_stall.observe(progress.disk_write, now_ms)
@@ -57,7 +57,7 @@ class VoterWatch:
         is_replaced = progress.has_successor and self._thread_stall.duration_ms > 0
         self._active.set_stuck(is_replaced or self._is_stuck)
         if self._active.leader_id is None and not self._is_stuck:
-            self._without_leader_ms += WATCH_MS
+            self._without_leader_ms += CHECK_INTERVAL_MS
         else:
             self._without_leader_ms = 0
 

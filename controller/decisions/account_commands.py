@@ -54,8 +54,11 @@ def alter_account(state: ClusterState, command: pb.AlterAccount) -> Decision:
     account = replace(before, groups=groups, cut_off_timestamp_ms=timestamp_ms)
     records: list[Record] = []
     if command.is_blocked:
-        key = state.cut_off_key(command.principal)
-        if command.requester != command.principal and state.cut_off_key(command.requester) == key:
+        key = state.normalized_principal(command.principal)
+        if (
+            command.requester != command.principal
+            and state.normalized_principal(command.requester) == key
+        ):
             raise ProtocolError(ErrorCode.INVALID_REQUEST, _SELF_CUT_OFF_MESSAGE)
         timestamp_ms = max(timestamp_ms, state.cut_off_timestamp_ms(command.principal))
         timestamp_ms = max(command.timestamp_ms, timestamp_ms + 1)
@@ -65,25 +68,25 @@ def alter_account(state: ClusterState, command: pb.AlterAccount) -> Decision:
         records += [
             DelegationTokenRemoved(token.token_id)
             for token in state.delegation_tokens.values()
-            if key in map(state.cut_off_key, token.principals)
+            if key in map(state.normalized_principal, token.principals)
         ]
     elif command.HasField("is_blocked"):
         account = replace(account, is_blocked=False)
         records += [
             replace(other, is_blocked=False)
-            for other in state.cut_offs_of(command.principal)
+            for other in state.cut_off_accounts(command.principal)
             if other.is_blocked and other.principal != command.principal
         ]
     if account == before:
         return Decision(pb.Result(), records)
     if command.principal not in state.accounts:
-        records += _make_room_records(
+        records += _account_eviction_records(
             state, ACCOUNTS_MAX if command.is_blocked else ACCOUNTS_MAX // 2
         )
     return Decision(pb.Result(), [*records, account])
 
 
-def _make_room_records(state: ClusterState, accounts_max: int) -> list[Record]:
+def _account_eviction_records(state: ClusterState, accounts_max: int) -> list[Record]:
     """Return the records that make space for one more account.
 
     At the limit, they remove the oldest lifted cut-off. Raises POLICY_VIOLATION if there is none.

@@ -7,7 +7,7 @@ from typing import Final
 from controller.decisions.decision import Decision
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import acl_filter_from_message, acl_from_message, acl_message
-from controller.metadata.rules import check_access_level, level_fault
+from controller.metadata.rules import check_level_for_access_control, level_fault
 from controller.metadata.state import AclAdded, AclRemoved, ClusterState, Record
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
@@ -36,7 +36,7 @@ def create_acls(state: ClusterState, command: pb.CreateAcls) -> Decision:
     An entry can fail with INVALID_REQUEST, POLICY_VIOLATION or UNSUPPORTED_VERSION. The whole
     command can fail with UNSUPPORTED_VERSION.
     """
-    check_access_level(state)
+    check_level_for_access_control(state)
     result = pb.Result()
     added: dict[Acl, None] = {}
     for message in command.acls:
@@ -67,7 +67,7 @@ def delete_acls(state: ClusterState, command: pb.DeleteAcls) -> Decision:
     with INVALID_REQUEST if the filters select more than REMOVED_MAX entries. The command then
     removes nothing.
     """
-    check_access_level(state)
+    check_level_for_access_control(state)
     result = pb.Result()
     count = 0
     removed: dict[Acl, None] = {}

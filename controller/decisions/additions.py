@@ -21,7 +21,7 @@ from ottla.core.levels import Level
 
 
 @dataclass(frozen=True, slots=True)
-class Proposer:
+class ProposalContext:
     """The sources of the values that the active controller adds to commands."""
 
     settings: ControllerSettings
@@ -41,7 +41,9 @@ class Proposer:
     """Returns the brokers whose heartbeats report that they cannot store records."""
 
 
-def add_to_registration(command: pb.RegisterBroker, proposer: Proposer) -> None:
+def clear_unsupported_registration_fields(
+    command: pb.RegisterBroker, proposer: ProposalContext
+) -> None:
     """Clear the fields of a registration that are too new for the cluster's `metadata.version`.
 
     A broker sends them because it registers before it knows that version.
@@ -52,31 +54,33 @@ def add_to_registration(command: pb.RegisterBroker, proposer: Proposer) -> None:
         command.ClearField("offline_paths")
 
 
-def add_to_new_topics(command: pb.CreateTopics, proposer: Proposer) -> None:
+def fill_in_create_topics(command: pb.CreateTopics, proposer: ProposalContext) -> None:
     command.default_partition_count = proposer.settings.num_partitions
     command.default_replication_factor = proposer.settings.default_replication_factor
-    add_to_new_partitions(command, proposer)
+    add_placement_inputs(command, proposer)
     for topic in command.topics:
         topic.topic_id = topic.topic_id or random_uuid(proposer.rng)
 
 
-def add_to_restored_topics(command: pb.RestoreTopics, proposer: Proposer) -> None:
-    add_to_new_topics(command.creation, proposer)
+def fill_in_restore_topics(command: pb.RestoreTopics, proposer: ProposalContext) -> None:
+    fill_in_create_topics(command.creation, proposer)
     _add_undeletion_times(command.deletion, proposer)
 
 
-def add_to_mirrored_topics(command: pb.CreateMirroredTopics, proposer: Proposer) -> None:
-    add_to_new_topics(command.creation, proposer)
+def fill_in_create_mirrored_topics(
+    command: pb.CreateMirroredTopics, proposer: ProposalContext
+) -> None:
+    fill_in_create_topics(command.creation, proposer)
     command.timestamp_ms = proposer.clock.timestamp_ms()
     if command.replaced_topic_id and not command.aside_name:
-        add_to_deletions(command.deletion, proposer)
+        fill_in_delete_topics(command.deletion, proposer)
 
 
-def add_to_mirror_change(command: pb.ChangeMirror, proposer: Proposer) -> None:
+def add_mirror_change_timestamp(command: pb.ChangeMirror, proposer: ProposalContext) -> None:
     command.timestamp_ms = proposer.clock.timestamp_ms()
 
 
-def add_to_deletions(command: pb.DeleteTopics, proposer: Proposer) -> None:
+def fill_in_delete_topics(command: pb.DeleteTopics, proposer: ProposalContext) -> None:
     """Add the time of the deletion, and for how long the topics can be undeleted.
 
     Raises TOPIC_DELETION_DISABLED if delete.topic.enable is false, so that the command is never
@@ -92,30 +96,30 @@ def add_to_deletions(command: pb.DeleteTopics, proposer: Proposer) -> None:
     _add_undeletion_times(command, proposer)
 
 
-def _add_undeletion_times(command: pb.DeleteTopics, proposer: Proposer) -> None:
+def _add_undeletion_times(command: pb.DeleteTopics, proposer: ProposalContext) -> None:
     command.undelete_ms = proposer.settings.undelete_ms
     command.timestamp_ms = proposer.clock.timestamp_ms() if command.undelete_ms else 0
 
 
-def add_to_new_partitions(
-    command: pb.CreateTopics | pb.CreatePartitions | pb.FollowTopics, proposer: Proposer
+def add_placement_inputs(
+    command: pb.CreateTopics | pb.CreatePartitions | pb.FollowTopics, proposer: ProposalContext
 ) -> None:
     command.placement_seed = proposer.rng.getrandbits(63)
     if proposer.level() >= Level.DIRECTORIES:
         command.full_broker_ids[:] = proposer.full_broker_ids()
 
 
-def add_to_features(command: pb.UpdateFeatures, proposer: Proposer) -> None:
+def add_feature_level_support(command: pb.UpdateFeatures, proposer: ProposalContext) -> None:
     command.nodes_support_level = proposer.supports_levels(command)
 
 
-def add_to_account(command: pb.AlterAccount, proposer: Proposer) -> None:
+def add_account_timestamp(command: pb.AlterAccount, proposer: ProposalContext) -> None:
     command.timestamp_ms = proposer.clock.timestamp_ms()
 
 
 def add_token_times(
     command: pb.CreateDelegationToken | pb.RenewDelegationToken | pb.ExpireDelegationToken,
-    proposer: Proposer,
+    proposer: ProposalContext,
 ) -> None:
     command.times.timestamp_ms = proposer.clock.timestamp_ms()
     command.times.lifetime_ms_max = proposer.settings.token_lifetime_ms_max

@@ -75,7 +75,7 @@ def commit_manifest(state: ClusterState, command: pb.CommitManifest) -> Decision
     return Decision(pb.Result(), [head])
 
 
-def raise_floors(state: ClusterState, command: pb.RaiseArchiveFloors) -> Decision:
+def raise_archive_floors(state: ClusterState, command: pb.RaiseArchiveFloors) -> Decision:
     """Raise the floors of partitions. Floors that are not higher, or whose topic is purged, are
     ignored.
     """
@@ -99,7 +99,7 @@ def restore_topics(state: ClusterState, command: pb.RestoreTopics) -> Decision:
     check_level(state)
     if len(command.sources) != len(command.creation.topics):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "each restored topic needs one source")
-    _check_below("next producer id", command.next_producer_id, PRODUCER_ID_MAX)
+    _check_in_range("next producer id", command.next_producer_id, PRODUCER_ID_MAX)
     records = _replaced_internal_topics(state, command)
     if records:
         state = state.copy()
@@ -164,7 +164,7 @@ def _raise_topic_errors(result: pb.Result) -> None:
 
 def _new_restores(state: ClusterState, command: pb.RestoreTopics) -> Iterator[Restore]:
     for topic, source in zip(command.creation.topics, command.sources, strict=True):
-        _check_below("first leader epoch", source.leader_epoch, LEADER_EPOCH_MAX)
+        _check_in_range("first leader epoch", source.leader_epoch, LEADER_EPOCH_MAX)
         key = _checked_key(source.manifest_key)
         restore = Restore(topic.topic_id, key, source.source_topic_id, source.is_download)
         known = state.topics.get(topic.topic_id) or state.deleted_topics.get(topic.topic_id)
@@ -236,7 +236,7 @@ def _checked_key(key: str) -> str:
     return key
 
 
-def _check_below(name: str, value: int, limit: int) -> None:
+def _check_in_range(name: str, value: int, limit: int) -> None:
     if not 0 <= value < limit:
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,

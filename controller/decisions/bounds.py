@@ -38,7 +38,7 @@ TOKEN_BYTES_MAX: Final = 4096
 REGISTRATION_BYTES_MAX: Final = 1 << 20
 
 
-def count_check(items: str, called: str = "") -> Callable[[Any], None]:
+def make_count_check(items: str, called: str = "") -> Callable[[Any], None]:
     """Return a function that checks the length of a command's repeated field `items`.
 
     `called` is the word for the items in the error message, if it differs from the field's name.
@@ -49,7 +49,7 @@ def count_check(items: str, called: str = "") -> Callable[[Any], None]:
 def check_new_topics(command: pb.CreateTopics) -> None:
     check_count(command.topics, "topics")
     for topic in paced(command.topics):
-        check_values(topic.configs)
+        check_config_sizes(topic.configs)
 
 
 def check_restored_topics(command: pb.RestoreTopics) -> None:
@@ -62,7 +62,7 @@ def check_quotas(command: pb.AlterQuotas) -> None:
         check_count(entity.changes, "quotas")
 
 
-def check_values(configs: Mapping[str, str]) -> None:
+def check_config_sizes(configs: Mapping[str, str]) -> None:
     """Raise INVALID_CONFIG for a value that is too long, or POLICY_VIOLATION for too many
     settings.
     """
@@ -82,7 +82,7 @@ def check_configs(command: pb.AlterConfigs) -> None:
             f"{NAME_BYTES_MAX} are allowed",
         )
     check_count(command.changes, "settings")
-    check_values({change.key: change.value for change in command.changes})
+    check_config_sizes({change.key: change.value for change in command.changes})
 
 
 def check_count(items: Sized, kind: str) -> None:

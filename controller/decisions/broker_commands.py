@@ -47,7 +47,7 @@ from controller.metadata.state import (
     Record,
     ScramCredentialChanged,
 )
-from controller.partitions.demotion import with_drained
+from controller.partitions.demotion import drained_setting_record
 from controller.partitions.elections import (
     NO_BROKERS,
     ElectionBrokers,
@@ -57,14 +57,14 @@ from controller.partitions.elections import (
     elect,
 )
 from controller.partitions.missing_directories import (
-    LOSSLESS_STOPS,
+    LOSSLESS_STOP_STATES,
     has_returned_intact,
     marked_epoch,
     mounts_of,
     offline_mounts_of,
     with_directories,
 )
-from controller.partitions.remedies import start_or_remove
+from controller.partitions.remedies import start_or_remove_steps
 from ottla.core.configs.broker_configs import DRAINED
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import named
@@ -122,7 +122,7 @@ def activate_controller(
     )
     topic_configs = {name: state.configs.get((TOPIC, name), {}) for name in state.topic_ids}
     if command.keeps_min_insync_replicas and finalized_level(state) >= Level.KEPT_MIN_ISR:
-        for name in _topics_that_keep_their_minimum(state, active.default_min_insync_replicas):
+        for name in _topics_keeping_old_min_isr(state, active.default_min_insync_replicas):
             topic_configs[name] = {
                 **topic_configs[name],
                 MIN_INSYNC_REPLICAS: str(state.default_min_insync_replicas),
@@ -138,7 +138,7 @@ def activate_controller(
     return Decision(pb.Result(), records)
 
 
-def _topics_that_keep_their_minimum(state: ClusterState, new_default: int) -> list[str]:
+def _topics_keeping_old_min_isr(state: ClusterState, new_default: int) -> list[str]:
     """Return the topics that keep the old default of `min.insync.replicas`, as their own setting.
 
     These topics accept writes while one replica is down, and would stop doing so with
@@ -252,7 +252,7 @@ def _may_have_lost_data(before: BrokerRegistration | None, command: pb.RegisterB
     for the same reason). A process that ended between its registration and its first mark also
     leaves an old mark. That false alarm costs at most an election.
     """
-    if any(directory.stop_state not in LOSSLESS_STOPS for directory in command.directories):
+    if any(directory.stop_state not in LOSSLESS_STOP_STATES for directory in command.directories):
         return True
     if before is None:
         return False
@@ -332,7 +332,7 @@ def unregister_broker(state: ClusterState, command: pb.UnregisterBroker) -> Deci
     records += lost_data_records(state, frozenset({command.broker_id}))
     if DRAINED.name in state.configs.get((BROKER, str(command.broker_id)), {}):
         # A later broker with this id must not start out as drained.
-        records.append(with_drained(state, command.broker_id, is_drained=False))
+        records.append(drained_setting_record(state, command.broker_id, is_drained=False))
     return Decision(pb.Result(), [*records, BrokerUnregistered(command.broker_id)])
 
 
@@ -367,7 +367,7 @@ def check_unregistration(state: ClusterState, broker_id: int) -> None:
 def _only_copy_remedy(state: ClusterState, broker_id: int) -> list[Step]:
     """Return the remedy for a stopped broker that may have the only copy of some records."""
     return [
-        *start_or_remove(state, [broker_id]),
+        *start_or_remove_steps(state, [broker_id]),
         replacement_step(state, broker_id).only_if("if a new node is to take its place"),
     ]
 

@@ -39,17 +39,17 @@ from controller.decisions import (
     user_commands,
 )
 from controller.decisions.additions import (
-    Proposer,
-    add_to_account,
-    add_to_deletions,
-    add_to_features,
-    add_to_mirror_change,
-    add_to_mirrored_topics,
-    add_to_new_partitions,
-    add_to_new_topics,
-    add_to_registration,
-    add_to_restored_topics,
+    ProposalContext,
+    add_account_timestamp,
+    add_feature_level_support,
+    add_mirror_change_timestamp,
+    add_placement_inputs,
     add_token_times,
+    clear_unsupported_registration_fields,
+    fill_in_create_mirrored_topics,
+    fill_in_create_topics,
+    fill_in_delete_topics,
+    fill_in_restore_topics,
 )
 from controller.decisions.bounds import (
     check_configs,
@@ -58,7 +58,7 @@ from controller.decisions.bounds import (
     check_registration,
     check_restored_topics,
     check_token,
-    count_check,
+    make_count_check,
 )
 from controller.decisions.decision import CommandPosition, Decision, error_result
 from controller.generated import metadata_pb2 as pb
@@ -82,13 +82,13 @@ class CommandKind(Generic[Message]):
     sender: Sender
     decide: Callable[..., Decision]
     """Returns the decision. It receives (state, message), or (state, position, message) if
-    `by_position` is true.
+    `depends_on_log_position` is true.
     """
     check_bounds: Callable[[Message], None] | None = None
     """Raises ProtocolError for a message that exceeds a limit."""
-    add: Callable[[Message, Proposer], None] | None = None
+    add: Callable[[Message, ProposalContext], None] | None = None
     """Completes the message with values that only the active controller knows (additions.py)."""
-    by_position: bool = False
+    depends_on_log_position: bool = False
     """Whether the decision depends on the command's position in the metadata log."""
 
 
@@ -96,14 +96,14 @@ BROKER, CONTROLLER = Sender.BROKER, Sender.CONTROLLER
 COMMANDS: Final[Mapping[str, CommandKind[Any]]] = {
     # the active controller and the brokers
     "activate_controller": CommandKind(
-        CONTROLLER, broker_commands.activate_controller, by_position=True
+        CONTROLLER, broker_commands.activate_controller, depends_on_log_position=True
     ),
     "register_broker": CommandKind(
         BROKER,
         broker_commands.register_broker,
         check_registration,
-        add_to_registration,
-        by_position=True,
+        clear_unsupported_registration_fields,
+        depends_on_log_position=True,
     ),
     "fence_broker": CommandKind(CONTROLLER, broker_commands.fence_broker),
     "unfence_broker": CommandKind(CONTROLLER, broker_commands.unfence_broker),
@@ -115,37 +115,37 @@ COMMANDS: Final[Mapping[str, CommandKind[Any]]] = {
     "report_log_ends": CommandKind(BROKER, partition_commands.report_log_ends),
     "report_replicas": CommandKind(BROKER, partition_commands.report_replicas),
     "report_directories": CommandKind(
-        BROKER, directory_commands.report_directories, count_check("partitions")
+        BROKER, directory_commands.report_directories, make_count_check("partitions")
     ),
     "elect_preferred_leaders": CommandKind(BROKER, election_commands.elect_preferred_leaders),
     "elect_leaders": CommandKind(
-        BROKER, election_commands.elect_leaders, count_check("partitions")
+        BROKER, election_commands.elect_leaders, make_count_check("partitions")
     ),
     "reassign_partitions": CommandKind(
-        BROKER, reassignment_commands.reassign_partitions, count_check("partitions")
+        BROKER, reassignment_commands.reassign_partitions, make_count_check("partitions")
     ),
     "pursue_goals": CommandKind(CONTROLLER, goal_commands.pursue_goals),
     "release_replicas": CommandKind(
-        BROKER, removal_commands.release_replicas, count_check("partitions")
+        BROKER, removal_commands.release_replicas, make_count_check("partitions")
     ),
     "give_up_replicas": CommandKind(
-        CONTROLLER, removal_commands.give_up_replicas, count_check("partitions")
+        CONTROLLER, removal_commands.give_up_replicas, make_count_check("partitions")
     ),
     "give_up_folders": CommandKind(CONTROLLER, set_aside_commands.give_up_folders),
     # what users create and configure
     "create_topics": CommandKind(
-        BROKER, topic_commands.create_topics, check_new_topics, add_to_new_topics
+        BROKER, topic_commands.create_topics, check_new_topics, fill_in_create_topics
     ),
     "delete_topics": CommandKind(
-        BROKER, deletion_commands.delete_topics, count_check("topics"), add_to_deletions
+        BROKER, deletion_commands.delete_topics, make_count_check("topics"), fill_in_delete_topics
     ),
     "note_missed_markers": CommandKind(
-        BROKER, deletion_commands.note_missed_markers, count_check("markers")
+        BROKER, deletion_commands.note_missed_markers, make_count_check("markers")
     ),
     "undelete_topic": CommandKind(BROKER, deletion_commands.undelete_topic),
     "purge_expired_topics": CommandKind(CONTROLLER, deletion_commands.purge_expired_topics),
     "create_partitions": CommandKind(
-        BROKER, topic_commands.create_partitions, count_check("topics"), add_to_new_partitions
+        BROKER, topic_commands.create_partitions, make_count_check("topics"), add_placement_inputs
     ),
     "alter_configs": CommandKind(BROKER, config_commands.alter_configs, check_configs),
     "alter_quotas": CommandKind(BROKER, quota_commands.alter_quotas, check_quotas),
@@ -155,12 +155,12 @@ COMMANDS: Final[Mapping[str, CommandKind[Any]]] = {
         user_commands.check_alteration,
     ),
     "alter_account": CommandKind(
-        BROKER, account_commands.alter_account, account_commands.check_change, add_to_account
+        BROKER, account_commands.alter_account, account_commands.check_change, add_account_timestamp
     ),
     "create_acls": CommandKind(
-        BROKER, acl_commands.create_acls, count_check("acls", "access control entries")
+        BROKER, acl_commands.create_acls, make_count_check("acls", "access control entries")
     ),
-    "delete_acls": CommandKind(BROKER, acl_commands.delete_acls, count_check("filters")),
+    "delete_acls": CommandKind(BROKER, acl_commands.delete_acls, make_count_check("filters")),
     "create_delegation_token": CommandKind(
         BROKER, token_commands.create_delegation_token, check_token, add_token_times
     ),
@@ -172,43 +172,46 @@ COMMANDS: Final[Mapping[str, CommandKind[Any]]] = {
     ),
     "remove_expired_tokens": CommandKind(CONTROLLER, token_commands.remove_expired_tokens),
     "update_features": CommandKind(
-        BROKER, features.update_features, count_check("updates", "features"), add_to_features
+        BROKER,
+        features.update_features,
+        make_count_check("updates", "features"),
+        add_feature_level_support,
     ),
     # the archive
     "commit_manifest": CommandKind(BROKER, archive_commands.commit_manifest),
     "raise_archive_floors": CommandKind(
-        BROKER, archive_commands.raise_floors, count_check("floors")
+        BROKER, archive_commands.raise_archive_floors, make_count_check("floors")
     ),
     "restore_topics": CommandKind(
-        BROKER, archive_commands.restore_topics, check_restored_topics, add_to_restored_topics
+        BROKER, archive_commands.restore_topics, check_restored_topics, fill_in_restore_topics
     ),
     "finish_restores": CommandKind(
-        BROKER, archive_commands.finish_restores, count_check("topic_ids", "topics")
+        BROKER, archive_commands.finish_restores, make_count_check("topic_ids", "topics")
     ),
     "release_restores": CommandKind(
-        BROKER, archive_commands.release_restores, count_check("topic_ids", "topics")
+        BROKER, archive_commands.release_restores, make_count_check("topic_ids", "topics")
     ),
     # mirrors
     "change_mirror": CommandKind(
         BROKER,
         mirror_commands.change_mirror,
         mirror_commands.check_change,
-        add_to_mirror_change,
-        by_position=True,
+        add_mirror_change_timestamp,
+        depends_on_log_position=True,
     ),
     "delete_mirror_link": CommandKind(BROKER, mirror_commands.delete_link),
     "create_mirrored_topics": CommandKind(
         BROKER,
         mirror_commands.create_mirrored_topics,
         mirror_commands.check_creation,
-        add_to_mirrored_topics,
-        by_position=True,
+        fill_in_create_mirrored_topics,
+        depends_on_log_position=True,
     ),
     "follow_topics": CommandKind(
         BROKER,
         mirror_commands.follow_topics,
         mirror_commands.check_follow_topics,
-        add_to_new_partitions,
+        add_placement_inputs,
     ),
 }
 
@@ -222,7 +225,7 @@ def check_bounds(command: pb.Command) -> None:
         check(getattr(command, kind))
 
 
-def add_to_command(command: pb.Command, proposer: Proposer) -> None:
+def fill_in_command(command: pb.Command, proposer: ProposalContext) -> None:
     """Complete a command that the active controller is about to propose."""
     kind = command.WhichOneof("kind")
     if kind is not None and (add := COMMANDS[kind].add) is not None:
@@ -263,6 +266,6 @@ def _decide(state: ClusterState, index: int, command: pb.Command) -> Decision:
     if kind is None:
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, "this version does not know the command")
     entry, message = COMMANDS[kind], getattr(command, kind)
-    if entry.by_position:
+    if entry.depends_on_log_position:
         return entry.decide(state, CommandPosition(index, command.controller_epoch), message)
     return entry.decide(state, message)

@@ -200,9 +200,9 @@ def _election_rules(state: ClusterState, values: ConfigValues) -> ElectionRules:
     return ElectionRules(
         int(values[MIN_INSYNC_REPLICAS]),
         values[UNCLEAN_LEADER_ELECTION].strip().lower() == "true",
-        tracks_unmatched=finalized_level(state) >= Level.UNMATCHED_REPLICAS,
+        tracks_unmatched_replicas=finalized_level(state) >= Level.UNMATCHED_REPLICAS,
         tracks_last_leader=finalized_level(state) >= Level.LAST_LEADER,
-        needs_proof=finalized_level(state) >= Level.PROOFS,
+        verifies_before_removal=finalized_level(state) >= Level.PROOFS,
         moves_in_steps=finalized_level(state) >= Level.MOVES_IN_STEPS,
     )
 

@@ -163,7 +163,9 @@ def topic_changes(
     yield from partition_records(topic.topic_id, changed)
 
 
-def records_of(changed: Mapping[Uuid, Mapping[int, PartitionMetadata]]) -> list[Record]:
+def changed_partition_records(
+    changed: Mapping[Uuid, Mapping[int, PartitionMetadata]],
+) -> list[Record]:
     """Return the records of partitions that changed, by topic id and index."""
     return [
         record

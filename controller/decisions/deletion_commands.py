@@ -96,7 +96,7 @@ def delete_topics(state: ClusterState, command: pb.DeleteTopics) -> Decision:
             changes[topic.topic_id] = [*_deletion_records(state, topic, command)]
     records = [record for topic_records in changes.values() for record in topic_records]
     added = len(changes.keys() - state.deleted_topics.keys())
-    return Decision(result, [*records, *_forget_oldest_records(state, added)])
+    return Decision(result, [*records, *_deleted_topic_eviction_records(state, added)])
 
 
 def check_unprotected(state: ClusterState, name: str) -> None:
@@ -160,7 +160,7 @@ def _deletion_records(
         yield DeletedPartitions(topic.topic_id, part.partitions)
 
 
-def _forget_oldest_records(state: ClusterState, added: int) -> list[Record]:
+def _deleted_topic_eviction_records(state: ClusterState, added: int) -> list[Record]:
     """Return the records that remove the oldest entries of deleted topics, so that `added` new
     entries stay within the limits.
     """

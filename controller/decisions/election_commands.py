@@ -44,7 +44,7 @@ def elect_leaders(state: ClusterState, command: pb.ElectLeaders) -> Decision:
     result = pb.Result()
     electorate = ElectionBrokers.of(state)
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
-    for name in _all_names(state) if command.all else command.partitions:
+    for name in _all_partition_names(state) if command.all else command.partitions:
         try:
             before = named_partition(state, name)
             # If the request names a partition twice, the second election starts from the first's
@@ -74,7 +74,7 @@ def elect_leaders(state: ClusterState, command: pb.ElectLeaders) -> Decision:
     )
 
 
-def _all_names(state: ClusterState) -> Iterator[pb.PartitionName]:
+def _all_partition_names(state: ClusterState) -> Iterator[pb.PartitionName]:
     for topic in state.topics.values():
         for partition in topic.partitions:
             yield pb.PartitionName(topic=topic.name, index=partition.index)

@@ -14,16 +14,16 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from controller.decisions.broker_commands import unregister_broker
-from controller.decisions.decision import Decision, records_of
+from controller.decisions.decision import Decision, changed_partition_records
 from controller.decisions.directory_commands import planned_directories
 from controller.decisions.reassignment_commands import with_reassignment
-from controller.decisions.set_aside_commands import needed_folders
+from controller.decisions.set_aside_commands import folders_not_given_up
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import goal_from_message
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import ClusterState, MoveReason, PartitionMetadata, Record
 from controller.partitions.cordons import is_cordoned
-from controller.partitions.demotion import drained_brokers, with_drained
+from controller.partitions.demotion import drained_brokers, drained_setting_record
 from controller.partitions.elections import ElectionBrokers, ElectionRules
 from controller.partitions.healing_policy import is_paused
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -86,13 +86,17 @@ def _goal_records(state: ClusterState, goal: Goal) -> Iterable[Record]:
         return ()
     if goal.state is GoalState.REACHED and unfinished_partitions(state, goal):
         return ()
-    if goal.state is GoalState.REACHED and goal.drains and needed_folders(state, goal.broker_id):
+    if (
+        goal.state is GoalState.REACHED
+        and goal.drains
+        and folders_not_given_up(state, goal.broker_id)
+    ):
         return ()
     broker = None if goal.broker_id is None else state.brokers.get(goal.broker_id)
     if broker is None or goal.is_from_healing or goal.state is GoalState.WITHDRAWN:
         return (goal,)
     if goal.state is GoalState.ACTIVE:
-        return goal, with_drained(state, broker.broker_id, is_drained=goal.drains)
+        return goal, drained_setting_record(state, broker.broker_id, is_drained=goal.drains)
     if goal.kind is GoalKind.FILL:
         return goal, replace(broker, awaits_fill=False)
     if goal.kind is GoalKind.DRAIN:
@@ -142,4 +146,4 @@ def _begin_moves(state: ClusterState, command: pb.PursueGoals) -> Decision:
         for broker_id, value in sorted(awaits_fill.items())
         if (broker := state.brokers.get(broker_id)) is not None and broker.awaits_fill != value
     ]
-    return Decision(result, [*brokers, *records_of(changed), *directories])
+    return Decision(result, [*brokers, *changed_partition_records(changed), *directories])

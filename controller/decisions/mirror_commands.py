@@ -22,7 +22,7 @@ from dataclasses import replace
 from typing import Final
 
 from controller.decisions.archive_commands import LEADER_EPOCH_MAX, unfinished_restore_error
-from controller.decisions.bounds import check_count, check_new_topics, check_values
+from controller.decisions.bounds import check_config_sizes, check_count, check_new_topics
 from controller.decisions.decision import CommandPosition, Decision
 from controller.decisions.deletion_commands import delete_topics, undelete_topic
 from controller.decisions.topic_commands import (
@@ -406,7 +406,7 @@ def check_creation(command: pb.CreateMirroredTopics) -> None:
 def check_follow_topics(command: pb.FollowTopics) -> None:
     check_count(command.topics, "topics")
     for topic in command.topics:
-        check_values(topic.configs)
+        check_config_sizes(topic.configs)
 
 
 def _check_sizes(sizes: Sequence[int]) -> None:

@@ -10,7 +10,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import cache, partial
 
-from controller.decisions.decision import Decision, current_registration, format_ids, records_of
+from controller.decisions.decision import (
+    Decision,
+    changed_partition_records,
+    current_registration,
+    format_ids,
+)
 from controller.decisions.set_aside_commands import with_reported_folders
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import partition_message
@@ -63,7 +68,7 @@ def alter_partitions(state: ClusterState, command: pb.AlterPartitions) -> Decisi
         else:
             altered[wanted.index] = after
             response.partition.CopyFrom(partition_message(after, with_topic=True))
-    return Decision(result, records_of(changed))
+    return Decision(result, changed_partition_records(changed))
 
 
 def _alter_partition(
@@ -210,7 +215,7 @@ def report_log_ends(state: ClusterState, command: pb.ReportLogEnds) -> Decision:
             after = bump_epochs(partition, found)
         if after is not partition:
             changed.setdefault(report.topic_id, {})[report.index] = after
-    return Decision(pb.Result(), records_of(changed))
+    return Decision(pb.Result(), changed_partition_records(changed))
 
 
 def report_replicas(state: ClusterState, command: pb.ReportReplicas) -> Decision:
@@ -236,7 +241,7 @@ def report_replicas(state: ClusterState, command: pb.ReportReplicas) -> Decision
         after = _with_replica_state(partition, broker.broker_id, report.state, electorate, rules)
         if after is not partition:
             changed.setdefault(report.topic_id, {})[report.index] = after
-    records = records_of(changed)
+    records = changed_partition_records(changed)
     if finalized_level(state) >= Level.SET_ASIDE_FOLDERS and command.HasField("set_aside"):
         reported = with_reported_folders(broker, command.set_aside)
         if reported is not broker:

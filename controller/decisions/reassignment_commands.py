@@ -22,7 +22,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import assert_never
 
-from controller.decisions.decision import Decision, format_ids, records_of
+from controller.decisions.decision import Decision, changed_partition_records, format_ids
 from controller.decisions.directory_commands import planned_directories
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.goals import Goal, GoalKind, GoalState
@@ -95,7 +95,7 @@ def reassign_partitions(state: ClusterState, command: pb.ReassignPartitions) -> 
                 changed.setdefault(after.topic_id, {})[after.index] = after
                 directories += planned_directories(state, before, after, wanted.directories)
     brokers, goals = _emptied_brokers(state, changed), _withdrawn_goals(state, changed)
-    return Decision(result, [*brokers, *goals, *records_of(changed), *directories])
+    return Decision(result, [*brokers, *goals, *changed_partition_records(changed), *directories])
 
 
 def _withdrawn_goals(
@@ -230,7 +230,7 @@ def with_reassignment(
     if target != before.target_replicas:
         _check_committed_records_kept(before, (*target, *removing))
     labelled = replace(before, move_reason=reason, move_rate=rate if adding else None)
-    if rules.needs_proof:
+    if rules.verifies_before_removal:
         abandoned = tuple(r for r in before.adding_replicas if r not in target)
         adding += abandoned
         removing += abandoned

@@ -29,7 +29,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
-from controller.decisions.decision import Decision, current_registration, records_of
+from controller.decisions.decision import Decision, changed_partition_records, current_registration
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, PartitionMetadata
@@ -173,7 +173,7 @@ def _remove_replicas(
             after = replace(after, given_up_replicas=(*after.given_up_replicas, *given_up))
         changed.setdefault(removal.topic_id, {})[removal.index] = after
         result.partitions.add(topic=name, index=removal.index)
-    return Decision(result, records_of(changed))
+    return Decision(result, changed_partition_records(changed))
 
 
 def _without_replicas(

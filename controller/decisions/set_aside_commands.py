@@ -59,7 +59,7 @@ def give_up_folders(state: ClusterState, command: pb.GiveUpFolders) -> Decision:
     return Decision(pb.Result(), [replace(broker, set_aside=tuple(folders))])
 
 
-def needed_folders(state: ClusterState, broker_id: int | None) -> list[SetAsideFolder]:
+def folders_not_given_up(state: ClusterState, broker_id: int | None) -> list[SetAsideFolder]:
     """Return a broker's set-aside folders whose loss no operator has accepted."""
     broker = None if broker_id is None else state.brokers.get(broker_id)
     return (
@@ -74,7 +74,7 @@ def folder_text(folder: SetAsideFolder) -> str:
 
 def folder_obstacle(state: ClusterState, broker_id: int | None) -> Obstacle | None:
     """Return why a broker without replicas is not empty, or None if it is empty."""
-    if not (folders := needed_folders(state, broker_id)):
+    if not (folders := folders_not_given_up(state, broker_id)):
         return None
     paths = ", ".join(map(folder_text, folders[:FOLDERS_SHOWN_MAX]))
     if more := sum(1 + folder.unlisted_count for folder in folders[FOLDERS_SHOWN_MAX:]):

@@ -13,7 +13,7 @@ from typing import Final
 from controller.decisions.decision import Decision
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import token_message
-from controller.metadata.rules import check_access_level, level_fault
+from controller.metadata.rules import check_level_for_access_control, level_fault
 from controller.metadata.state import ClusterState, DelegationToken, DelegationTokenRemoved, Record
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
@@ -29,7 +29,7 @@ def create_delegation_token(state: ClusterState, command: pb.CreateDelegationTok
     Raises UNSUPPORTED_VERSION, INVALID_REQUEST, DELEGATION_TOKEN_AUTHORIZATION_FAILED or
     POLICY_VIOLATION.
     """
-    check_access_level(state)
+    check_level_for_access_control(state)
     if not (command.token_id and command.owner and command.requester):
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST, "a delegation token needs an id, an owner and a requester"
@@ -78,7 +78,7 @@ def renew_delegation_token(state: ClusterState, command: pb.RenewDelegationToken
     Raises UNSUPPORTED_VERSION, DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_OWNER_MISMATCH or
     DELEGATION_TOKEN_EXPIRED.
     """
-    check_access_level(state)
+    check_level_for_access_control(state)
     token = _authorized_token(state, command)
     _check_not_expired(token, command.times)
     period_ms = _capped_duration_ms(command.times.renewal_ms_max, command.period_ms)
@@ -93,7 +93,7 @@ def expire_delegation_token(state: ClusterState, command: pb.ExpireDelegationTok
     so a missing token was removed a moment ago, perhaps by an earlier attempt of the same request.
     To remove it again is a success.
     """
-    check_access_level(state)
+    check_level_for_access_control(state)
     now_ms = command.times.timestamp_ms
     if command.period_ms < 0:
         removed = pb.DelegationTokenRecord(token_id=command.token_id, expiry_timestamp_ms=now_ms)

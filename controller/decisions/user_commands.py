@@ -13,7 +13,7 @@ from controller.decisions.bounds import check_count
 from controller.decisions.decision import Decision
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import scram_credential_from_message
-from controller.metadata.rules import check_access_level
+from controller.metadata.rules import check_level_for_access_control
 from controller.metadata.state import (
     ClusterState,
     Record,
@@ -43,7 +43,7 @@ def alter_scram_credentials(state: ClusterState, command: pb.AlterScramCredentia
     or with DUPLICATE_RESOURCE if the command changes a credential twice. The whole command can fail
     with UNSUPPORTED_VERSION.
     """
-    check_access_level(state)
+    check_level_for_access_control(state)
     by_user: dict[str, list[_CredentialItem]] = {}
     items: list[_CredentialItem] = [*command.upsertions, *command.deletions]
     for wanted in items:
@@ -54,7 +54,7 @@ def alter_scram_credentials(state: ClusterState, command: pb.AlterScramCredentia
     for user, user_items in by_user.items():
         try:
             changes = _credential_changes(state, user, user_items)
-            count = _checked_count(state, user, changes, count)
+            count = _credential_count_after(state, user, changes, count)
             records += changes.values()
         except ProtocolError as error:
             errors[user] = error
@@ -117,7 +117,9 @@ def _check_credential(wanted: pb.ScramCredentialRecord) -> None:
         raise _unacceptable_credential(f"a salt has at most {SALT_BYTES_MAX} bytes")
 
 
-def _checked_count(state: ClusterState, user: str, changes: _UserRecords, before: int) -> int:
+def _credential_count_after(
+    state: ClusterState, user: str, changes: _UserRecords, before: int
+) -> int:
     """Return the number of credentials after the changes of `user`.
 
     Raises UNACCEPTABLE_CREDENTIAL if the number would rise above the limit.

@@ -61,26 +61,26 @@ METADATA_VERSION_FEATURE: Final = "metadata.version"
 LEVEL_MIN: Final = 7
 """The lowest level that clients see. No cluster of Ottla is below `Level.FIRST`."""
 
-_DECLARED_LEVELS: Final[Mapping[tuple[str, str], int]] = {
+_LEVEL_BY_TOPIC_SETTING: Final[Mapping[tuple[str, str], int]] = {
     (kind, name): setting.level
     for setting in TOPIC_SETTINGS.values()
     for kind, name in ((TOPIC, setting.spec.name), (BROKER, setting.spec.broker_setting))
     if name is not None
 }
 """The levels of topic settings and of their defaults. The tables below have all other settings."""
-_ADDRESS_LIMITS: Final = "max.connections.per.ip.overrides"
+_PER_IP_OVERRIDES_SETTING: Final = "max.connections.per.ip.overrides"
 _KAFKA_SETTINGS: Final[Mapping[str, frozenset[str]]] = {
     BROKER: frozenset(
         {
             "errors.deadletterqueue.auto.create.topics.enable",
             "errors.deadletterqueue.topic.name.prefix",
-            _ADDRESS_LIMITS,
+            _PER_IP_OVERRIDES_SETTING,
             *DEFAULT_ONLY_BROKER_CONFIGS,
         }
     ),
     GROUP: frozenset(GROUP_CONFIGS) - {SESSION_TIMEOUT_MS, HEARTBEAT_INTERVAL_MS},
 }
-_RUN_TIME_LEVELS: Final[Mapping[str, int]] = {
+_LEVEL_BY_RUN_TIME_SETTING: Final[Mapping[str, int]] = {
     DEMOTED.name: Level.DEMOTED_BROKERS,
     CORDONED_LOG_DIRS.name: Level.CORDONED_DIRECTORIES,
     **{config.name: Level.HEALING for config in (DRAINED, *HEALING_CONFIGS)},
@@ -89,7 +89,9 @@ _RUN_TIME_LEVELS: Final[Mapping[str, int]] = {
 """The level that each broker setting needs, for the run-time settings that were added after the
 first release.
 """
-_GROUP_INTERVALS: Final = frozenset({ASSIGNMENT_INTERVAL_MS, SHARE_ASSIGNMENT_INTERVAL_MS})
+_ASSIGNMENT_INTERVAL_SETTINGS: Final = frozenset(
+    {ASSIGNMENT_INTERVAL_MS, SHARE_ASSIGNMENT_INTERVAL_MS}
+)
 _CLEANUP_POLICY_SETTINGS: Final = frozenset({"cleanup.policy", "log.cleanup.policy"})
 
 
@@ -118,7 +120,7 @@ def level_fault(state: ClusterState, level: int, subject: str) -> str | None:
     )
 
 
-def check_access_level(state: ClusterState) -> None:
+def check_level_for_access_control(state: ClusterState) -> None:
     """Raise UNSUPPORTED_VERSION if the cluster's level is too low for users, access control entries
     and tokens.
     """
@@ -146,22 +148,22 @@ def _level_of(kind: str, name: str, value: str) -> int:
 
 def _level_of_name(kind: str, name: str) -> int:
     """Return the first level that knows a setting."""
-    if name in _RUN_TIME_LEVELS:
-        return _RUN_TIME_LEVELS[name]
+    if name in _LEVEL_BY_RUN_TIME_SETTING:
+        return _LEVEL_BY_RUN_TIME_SETTING[name]
     if name in _KAFKA_SETTINGS.get(kind, ()):
         return Level.KAFKA_SETTINGS
-    return _DECLARED_LEVELS.get((kind, name), Level.FIRST)
+    return _LEVEL_BY_TOPIC_SETTING.get((kind, name), Level.FIRST)
 
 
 def _level_of_value(name: str, value: str) -> int:
     """Return the level that this value needs, which can be later than the level of its setting."""
-    if name in _GROUP_INTERVALS and value.strip() != GROUP_CONFIGS[name].default:
+    if name in _ASSIGNMENT_INTERVAL_SETTINGS and value.strip() != GROUP_CONFIGS[name].default:
         return Level.ASSIGNMENT_INTERVALS
     if any(name == rate.name and rate.canonical(value) == "0" for rate in THROTTLES):
         return Level.PAUSING_THROTTLES
     if is_tiered({name: value}):
         return Level.ARCHIVE
-    if name == _ADDRESS_LIMITS and value.strip():
+    if name == _PER_IP_OVERRIDES_SETTING and value.strip():
         return Level.ADDRESS_LIMITS
     if name in _CLEANUP_POLICY_SETTINGS and not split_list(value):
         return Level.KAFKA_SETTINGS

@@ -742,7 +742,9 @@ Record: TypeAlias = (
 )
 
 
-_LOWER_CASE: Final = {code: chr(code).casefold() for code in range(0x530) if chr(code).isupper()}
+_LOWER_CASE_TABLE: Final = {
+    code: chr(code).casefold() for code in range(0x530) if chr(code).isupper()
+}
 """Maps Latin, Greek and Cyrillic capitals to lower case. The mapping of other scripts changes with
 Python's version, and decisions must not change.
 """
@@ -916,25 +918,27 @@ class ClusterState:
         return all(
             not account.is_blocked
             and (since_timestamp_ms is None or since_timestamp_ms > account.cut_off_timestamp_ms)
-            for account in self.cut_offs_of(principal)
+            for account in self.cut_off_accounts(principal)
         )
 
-    def cut_off_key(self, principal: str) -> str:
+    def normalized_principal(self, principal: str) -> str:
         """Return a key that is equal for all principals that one cut-off covers.
 
         From level 28 on, these are the upper-case and lower-case spellings of an email address,
         which identity providers treat as one.
         """
         if "@" in principal and self.features.get("metadata.version", 0) >= Level.CASELESS_EMAILS:
-            return principal.translate(_LOWER_CASE)
+            return principal.translate(_LOWER_CASE_TABLE)
         return principal
 
-    def cut_offs_of(self, principal: str) -> list[Account]:
+    def cut_off_accounts(self, principal: str) -> list[Account]:
         """Return the accounts whose cut-offs apply to a principal, including lifted ones."""
-        key = self.cut_off_key(principal)
+        key = self.normalized_principal(principal)
         found = map(self.accounts.get, sorted(self.cut_off_addresses.get(key, (principal,))))
         return [
-            account for account in found if account and self.cut_off_key(account.principal) == key
+            account
+            for account in found
+            if account and self.normalized_principal(account.principal) == key
         ]
 
     def cut_off_timestamp_ms(self, principal: str) -> int:
@@ -942,7 +946,8 @@ class ClusterState:
         is none.
         """
         return max(
-            (account.cut_off_timestamp_ms for account in self.cut_offs_of(principal)), default=0
+            (account.cut_off_timestamp_ms for account in self.cut_off_accounts(principal)),
+            default=0,
         )
 
     def min_insync_replicas(self, topic_name: str) -> int:
@@ -1111,7 +1116,7 @@ class ClusterState:
         else:
             self.accounts[principal] = account
         if "@" in principal:
-            key = principal.translate(_LOWER_CASE)
+            key = principal.translate(_LOWER_CASE_TABLE)
             spellings = self.cut_off_addresses.pop(key, frozenset()) - {principal}
             if account.is_blocked or account.cut_off_timestamp_ms:
                 spellings |= {principal}

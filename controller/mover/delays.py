@@ -25,7 +25,7 @@ from controller.mover.disks import DiskReports
 from controller.mover.planning import PlanningRound, is_user_reassignment
 from controller.partitions.paused_moves import pausing_throttle
 from controller.partitions.remedies import (
-    gone_condition,
+    if_gone_for_good_text,
     leaderless_steps,
 )
 from ottla.core.health.problems import named
@@ -42,7 +42,7 @@ from ottla.core.text.units import time_text
 from ottla.protocol.calls.healing import Obstacle
 
 STALLED_MS: Final = 600_000
-TEXTS_MAX: Final = 10
+REPORTED_DELAYS_MAX: Final = 10
 """The most waiting texts, and the most obstacles, that are reported. All problems of a node must
 fit into one string of Kafka's protocol.
 """
@@ -122,7 +122,7 @@ class MoveDelays:
         delay = _delay_of(self._round, partition)
         self.add(delay if isinstance(delay, Obstacle | NoLeaderObstacle) else text, partition)
 
-    def awaits_reports(self) -> bool:
+    def note_missing_reports(self) -> bool:
         """Return whether a live broker has not reported its disks.
 
         If so, record that as a delay.
@@ -154,12 +154,12 @@ class MoveDelays:
     @property
     def waiting(self) -> tuple[str, ...]:
         texts = [delay for delay in self._partitions if isinstance(delay, str)]
-        return tuple(self._with_names(text, text) for text in texts[:TEXTS_MAX])
+        return tuple(self._with_names(text, text) for text in texts[:REPORTED_DELAYS_MAX])
 
     @property
     def obstacles(self) -> tuple[Obstacle, ...]:
         found = [delay for delay in self._partitions if not isinstance(delay, str)]
-        return tuple(map(self._with_partition_names, found[:TEXTS_MAX]))
+        return tuple(map(self._with_partition_names, found[:REPORTED_DELAYS_MAX]))
 
     def _with_partition_names(self, delay: Obstacle | NoLeaderObstacle) -> Obstacle:
         """Return the obstacle with the names of its partitions in its cause and its commands."""
@@ -196,16 +196,16 @@ def _limit_to_partitions(
     topics = sorted({topic for topic, _ in names})[:TOPICS_MAX]
     others = {*map(current.name, current.moving)} - names
     if step.command != CANCEL_STEP.command or not any(topic in topics for topic, _ in others):
-        return [_with_option(step, "--topic", topics)]
+        return [_step_with_cli_option(step, "--topic", topics)]
     steps: list[Step] = []
     for topic in topics:
         indexes = sorted(index for name, index in names if name == topic)
-        cancel = _with_option(CANCEL_STEP if steps else step, "--topic", [topic])
-        steps.append(_with_option(cancel, "--partition", indexes[:PARTITIONS_MAX]))
+        cancel = _step_with_cli_option(CANCEL_STEP if steps else step, "--topic", [topic])
+        steps.append(_step_with_cli_option(cancel, "--partition", indexes[:PARTITIONS_MAX]))
     return steps
 
 
-def _with_option(step: Step, option: str, values: Sequence[str | int]) -> Step:
+def _step_with_cli_option(step: Step, option: str, values: Sequence[str | int]) -> Step:
     command = (*step.command, *(word for value in values for word in (option, str(value))))
     text = step.text.replace(shlex.join(step.command), shlex.join(command))
     return replace(step, command=command, text=text)
@@ -213,7 +213,7 @@ def _with_option(step: Step, option: str, values: Sequence[str | int]) -> Step:
 
 def down_broker_remedy(current: PlanningRound, broker_id: int) -> str:
     """Return the operator's remedy for a broker that is down, but does not yet count as dead."""
-    return remedy_text(current.start_or_remove([broker_id]))
+    return remedy_text(current.start_or_remove_steps([broker_id]))
 
 
 def escape_braces(text: str) -> str:
@@ -263,7 +263,7 @@ def _delay_of(current: PlanningRound, partition: PartitionMetadata) -> Delay | N
     return _STALLED_OBSTACLE if is_stalled and partition.copying_replicas else None
 
 
-def proofs_by_verifier(current: PlanningRound) -> dict[int, set[Hashable]]:
+def proof_progress_by_verifier(current: PlanningRound) -> dict[int, set[Hashable]]:
     """Return the current position of each verifier's proofs, by broker id.
 
     Callers compare it between rounds to detect a stall. Below `metadata.version` 30, verifiers do
@@ -365,10 +365,10 @@ def _unavailable_replica_steps(
     down, live = {*broker_ids} - current.live, {*broker_ids} & current.live
     steps = [start_step(down)] if down else []
     steps += [repair_step(live)] if live else []
-    condition = "if that is impossible" if live else gone_condition(down)
+    condition = "if that is impossible" if live else if_gone_for_good_text(down)
     if is_user_reassignment(partition):
         return [*steps, CANCEL_STEP.only_if(condition)]
-    is_emptied = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE).issuperset(broker_ids)
+    is_emptied = current.brokers_with_goal(GoalKind.DRAIN, GoalKind.REMOVE).issuperset(broker_ids)
     if not is_emptied:
         steps += current.emptying_steps(broker_ids, "drain" if live else "remove", condition)
     if partition.replaced_replicas and not partition.move_reason.is_from_healing:

@@ -50,7 +50,7 @@ class DiskReports:
         is_new = partition.partition_epoch == 0 and partition.leader_id in self.reports
         return 0 if is_new else self._largest_bytes
 
-    def is_outdated(self, partition: PartitionMetadata) -> bool:
+    def awaits_size_report(self, partition: PartitionMetadata) -> bool:
         """Return whether the partition's size is unknown only because the leader's last report is
         too old. The next report will contain the size.
         """

@@ -25,7 +25,7 @@ from controller.mover.delays import CANCEL_STEP, MoveDelays, NoLeaderObstacle
 from controller.mover.planning import MOVES_MAX, PlannedMoves, PlanningRound, is_user_reassignment
 from controller.mover.space import percent_limit
 from controller.partitions.healing_policy import is_paused
-from controller.partitions.remedies import gone_condition
+from controller.partitions.remedies import if_gone_for_good_text
 from ottla.core.health.remedies import brokers_text, start_step
 from ottla.core.health.steps import Action, command_step, manual_step
 from ottla.core.levels import Level
@@ -51,7 +51,7 @@ class Healing:
         self._history = current.history
         self._dead = current.dead
         self._down = current.absent_ms.keys() - current.dead
-        receivers = current.live - current.drained - current.brokers_of(GoalKind.FILL)
+        receivers = current.live - current.drained - current.brokers_with_goal(GoalKind.FILL)
         self._brokers_to_fill = {
             b for b in receivers - current.cordoned if current.state.brokers[b].awaits_fill
         }
@@ -86,7 +86,7 @@ class Healing:
         delay again.
         """
         if finalized_level(self._state) >= Level.GOALS:
-            for broker_id in sorted(self._dead - self._round.brokers_of(GoalKind.REPLACE)):
+            for broker_id in sorted(self._dead - self._round.brokers_with_goal(GoalKind.REPLACE)):
                 self._round.record(Goal(GoalKind.REPLACE, broker_id), GoalState.ACTIVE)
 
     def _end_goals(self) -> None:
@@ -109,14 +109,14 @@ class Healing:
         """Return whether healing must not change anything: an operator has paused it, or so many
         brokers are or were just down together that it looks like an outage.
         """
-        outage_ms, now_ms = self._history.outage_ms, self._history.now_ms
+        outage_ms, now_ms = self._history.last_outage_ms, self._history.now_ms
         if is_paused(self._state):
             cause = f"it is paused, and the replicas of {brokers_text(self._dead)} are missing"
             steps = [command_step("run {}", "healing", "resume")]
         elif outage_ms == now_ms:
             absent = brokers_text(self._round.absent_ms)
             cause = f"{absent} are down together, which looks like an outage"
-            steps = self._round.start_or_remove(self._round.absent_ms)
+            steps = self._round.start_or_remove_steps(self._round.absent_ms)
         elif outage_ms is not None and now_ms - outage_ms < self._policy.settle_ms:
             self._delays.add("an outage has just ended, and more brokers may return")
             return True
@@ -154,17 +154,19 @@ class Healing:
                 movable.add(partition)
             else:
                 self._delays.add(obstacle, partition)
-        if not movable or (current.awaits_missing_reports and self._delays.awaits_reports()):
+        if not movable or (current.awaits_missing_reports and self._delays.note_missing_reports()):
             return
         changes = current.plan(
-            lambda partition: partition in movable and not current.disks.is_outdated(partition),
+            lambda partition: (
+                partition in movable and not current.disks.awaits_size_report(partition)
+            ),
             current.brokers(self._limit, emptied=self._dead),
             Wishes(keep=True, partial=True),
         )
         self._begin_moves(changes, MoveReason.REPLACE)
         if changes or self._is_replacing() or self._down:
             return
-        self._delays.awaits_reports()
+        self._delays.note_missing_reports()
         percent = self._policy.disk_percent_max
         lacks_space = any(
             current.live - current.drained - {*partition.replicas} for partition in movable
@@ -175,7 +177,7 @@ class Healing:
             f"no broker can receive the replicas of {{}} from {brokers_text(self._dead)}",
             start_step(self._dead),
             manual_step(Action.ADD_BROKER, "add a broker in the same rack").only_if(
-                gone_condition(self._dead)
+                if_gone_for_good_text(self._dead)
             ),
             *([freeing.only_if("if a broker of that rack lacks the space")] if lacks_space else []),
         )
@@ -188,14 +190,14 @@ class Healing:
         if (why := self._fill_delay()) is not None:
             self._delays.add(f"{brokers_text(self._brokers_to_fill)} will be filled once {why}")
             return
-        if self._delays.awaits_reports():
+        if self._delays.note_missing_reports():
             return
         wishes = Wishes(fill=frozenset(self._brokers_to_fill), partial=True)
         changes = current.plan(current.is_steady, current.brokers(self._limit), wishes)
         self._begin_moves(changes, MoveReason.FILL)
         if changes or self._copying:
             return
-        if full := current.short_of_space(self._brokers_to_fill, self._limit):
+        if full := current.brokers_short_of_space(self._brokers_to_fill, self._limit):
             percent = self._policy.disk_percent_max
             obstacle = Obstacle.with_steps(
                 f"{brokers_text(full)} cannot be filled: a disk would be above {percent} %",
@@ -231,7 +233,7 @@ class Healing:
         if is_user_reassignment(partition):
             cause = "a user's reassignment of {} waits for a dead broker"
             return Obstacle.with_steps(
-                cause, start_step(dead), CANCEL_STEP.only_if(gone_condition(dead))
+                cause, start_step(dead), CANCEL_STEP.only_if(if_gone_for_good_text(dead))
             )
         if self._needs_dead_replica(partition):
             steps = self._round.emptying_steps(dead, "drain", "to give the copy up")
@@ -271,7 +273,7 @@ class Healing:
         """
         if self._down:
             return "all brokers are live"
-        if self._history.now_ms - self._history.started_ms < self._policy.settle_ms:
+        if self._history.now_ms - self._history.last_broker_start_ms < self._policy.settle_ms:
             return f"no broker has started for {time_text(self._policy.settle_ms / 1000)}"
         if self._is_replacing():
             return "the dead replicas are replaced"

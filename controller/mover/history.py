@@ -16,7 +16,7 @@ from typing import Final
 from controller.metadata.state import ClusterState
 from ottla.core.identifiers import Uuid
 
-ABSENT_SHARE_MAX: Final = 0.4
+OUTAGE_ABSENT_SHARE: Final = 0.4
 RETRY_MS: Final = 300_000
 """How long a broker receives nothing after it could not store a new replica. The disk reports are
 not enough to avoid such a broker: it may have free space and still fail, for example if it lacks
@@ -34,9 +34,9 @@ class MoverHistory:
         """When each broker that has replicas and is not live was first seen absent."""
         self.fenced_since_ms: dict[tuple[int, int], int] = {}
         """When each fenced broker was first seen fenced, by broker id and broker epoch."""
-        self.started_ms = 0
+        self.last_broker_start_ms = 0
         """When a broker last became live."""
-        self.outage_ms: int | None = None
+        self.last_outage_ms: int | None = None
         """When too many brokers were last absent."""
         self.reports_requested_since_ms: int | None = None
         """When the controller began to ask the brokers for reports, or None while it does not ask.
@@ -70,7 +70,7 @@ class MoverHistory:
         self.now_ms = now_ms
         live = {(b.broker_id, b.broker_epoch) for b in state.brokers.values() if b.active}
         if live - self._live:
-            self.started_ms = now_ms
+            self.last_broker_start_ms = now_ms
         self._live = live
         self.absent_since_ms = {
             broker_id: self.absent_since_ms.get(broker_id, now_ms)
@@ -82,16 +82,16 @@ class MoverHistory:
             incarnation: self.fenced_since_ms.get(incarnation, now_ms) for incarnation in fenced
         }
         if _is_outage(state, self.absent_since_ms.keys()):
-            self.outage_ms = now_ms
+            self.last_outage_ms = now_ms
 
-    def on_full(self, broker_ids: Set[int], directories: Set[tuple[int, Uuid]]) -> None:
+    def on_full_disks(self, broker_ids: Set[int], directories: Set[tuple[int, Uuid]]) -> None:
         """Record that these brokers and directories cannot store a replica that a goal adds."""
         barred = {key: ms for key, ms in self.barred_until_ms.items() if ms > self.now_ms}
         self.barred_until_ms = barred | dict.fromkeys(directories, self.now_ms + RETRY_MS)
         self.retry_at_ms = {b: ms for b, ms in self.retry_at_ms.items() if ms > self.now_ms}
         self.retry_at_ms |= dict.fromkeys(broker_ids, self.now_ms + RETRY_MS)
 
-    def on_copies(self, bytes_left: Mapping[Hashable, int]) -> None:
+    def on_copy_progress(self, bytes_left: Mapping[Hashable, int]) -> None:
         """Record the progress of the moves that are copying. `bytes_left` has an entry for each of
         them.
         """
@@ -103,7 +103,7 @@ class MoverHistory:
             self.progress_ms = self.now_ms
         self._least_bytes_left = least
 
-    def on_proofs(self, proofs: Mapping[int, Set[Hashable]]) -> None:
+    def on_proof_progress(self, proofs: Mapping[int, Set[Hashable]]) -> None:
         """Record the state of each verifier's proofs. A verifier alternates between its proofs, so
         progress in any of them counts for all.
         """
@@ -124,7 +124,7 @@ def _is_outage(state: ClusterState, absent_ids: Set[int]) -> bool:
     """Return whether the absence of these brokers looks like a failure of the network or the power,
     rather than of individual machines.
 
-    That is assumed if more than one broker and more than ABSENT_SHARE_MAX of all brokers are
+    That is assumed if more than one broker and more than OUTAGE_ABSENT_SHARE of all brokers are
     absent, or if a whole rack with several brokers is absent. An unregistered broker does not
     count, because an operator has confirmed that it will not return.
     """
@@ -132,5 +132,5 @@ def _is_outage(state: ClusterState, absent_ids: Set[int]) -> bool:
     live = [broker for broker in state.brokers.values() if broker.active]
     racks = {broker.rack for broker in live}
     in_lost_racks = [b.rack for b in absent if b.rack is not None and b.rack not in racks]
-    is_many = len(absent) > max(1, ABSENT_SHARE_MAX * (len(absent) + len(live)))
+    is_many = len(absent) > max(1, OUTAGE_ABSENT_SHARE * (len(absent) + len(live)))
     return is_many or len(in_lost_racks) > len(set(in_lost_racks))

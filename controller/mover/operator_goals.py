@@ -135,8 +135,8 @@ class OperatorGoals:
 
     def _cancel_moves(self) -> None:
         current = self._round
-        draining = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE)
-        filling = current.brokers_of(GoalKind.FILL)
+        draining = current.brokers_with_goal(GoalKind.DRAIN, GoalKind.REMOVE)
+        filling = current.brokers_with_goal(GoalKind.FILL)
         for partition in self._moving:
             sources, receivers = {*partition.replaced_replicas}, {*partition.copying_replicas}
             if current.is_planned(partition) or partition.leader_id is None:
@@ -168,12 +168,14 @@ class OperatorGoals:
             if not goal_plan.unfinished:
                 self._finish_goal(goal_plan)
             elif movable := self._movable_partitions(goal_plan):
-                is_early = goal_plan.delays.awaits_reports() and current.awaits_missing_reports
+                is_early = (
+                    goal_plan.delays.note_missing_reports() and current.awaits_missing_reports
+                )
                 if not is_early:
                     misplaced[goal_plan.goal] = movable
         if not misplaced:
             return
-        emptied = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE)
+        emptied = current.brokers_with_goal(GoalKind.DRAIN, GoalKind.REMOVE)
         brokers = current.brokers(most_of_free_space, emptied)
         wanted = {partition for partitions in misplaced.values() for partition in partitions}
         planned = current.plan(wanted.__contains__, brokers, replace(wishes, partial=True))
@@ -182,19 +184,22 @@ class OperatorGoals:
         for goal_plan in goal_plans:
             goal_partitions = misplaced.get(goal_plan.goal, ())
             if not all(
-                _fulfils(goal_plan.goal, targets.get(p, p.target_replicas)) for p in goal_partitions
+                _replicas_fulfil_goal(goal_plan.goal, targets.get(p, p.target_replicas))
+                for p in goal_partitions
             ):
-                obstacle = obstacle or self._lack_of_brokers(wanted, brokers, wishes)
-                goal_plan.refuse(self._with_alternatives(obstacle, goal_plan.goal))
+                obstacle = obstacle or self._placement_obstacle(wanted, brokers, wishes)
+                goal_plan.refuse(self._with_down_broker_remedies(obstacle, goal_plan.goal))
                 goal_plan.delays.note_rejections()
         self._begin_moves(goal_plans, planned)
 
     def _movable_partitions(self, goal_plan: GoalPlan) -> set[PartitionMetadata]:
         """Return the partitions whose target replicas must change and may change now."""
         current, movable = self._round, set()
-        draining = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE)
+        draining = current.brokers_with_goal(GoalKind.DRAIN, GoalKind.REMOVE)
         for partition in goal_plan.unfinished:
-            if current.is_planned(partition) or _fulfils(goal_plan.goal, partition.target_replicas):
+            if current.is_planned(partition) or _replicas_fulfil_goal(
+                goal_plan.goal, partition.target_replicas
+            ):
                 continue
             topic, _ = current.name(partition)
             if is_user_reassignment(partition):
@@ -213,7 +218,7 @@ class OperatorGoals:
                 movable.add(partition)
         return movable
 
-    def _lack_of_brokers(
+    def _placement_obstacle(
         self, wanted: set[PartitionMetadata], brokers: Sequence[Broker], wishes: Wishes
     ) -> Obstacle:
         """Return why a partial plan has left some partitions out.
@@ -241,7 +246,7 @@ class OperatorGoals:
             steps.append(uncordon_step(min(cordoned)).only_if(condition))
         return Obstacle.with_steps(cause, *steps)
 
-    def _with_alternatives(self, obstacle: Obstacle, goal: Goal) -> Obstacle:
+    def _with_down_broker_remedies(self, obstacle: Obstacle, goal: Goal) -> Obstacle:
         """Add further remedies to the refusal of a new drain or removal, if its broker is down.
 
         The remedies are to start the broker or to replace it. They are not added for a goal that is
@@ -304,13 +309,13 @@ class OperatorGoals:
         busy = {broker_id for broker_id, goal_plan in ready.items() if goal_plan.unfinished}
         if planned or len(busy) == len(ready) or (busy and not current.knows_directories):
             return
-        full = current.short_of_space(ready.keys(), most_of_free_space)
+        full = current.brokers_short_of_space(ready.keys(), most_of_free_space)
         for broker_id, goal_plan in ready.items():
             if busy:
                 # Called only to record the running moves for which this fill waits.
                 self._check_cluster_steady(goal_plan)
             elif broker_id in full:
-                goal_plan.refuse(_lack_of_space(broker_id))
+                goal_plan.refuse(_no_space_obstacle(broker_id))
                 if current.history.barred_until_ms:
                     goal_plan.delays.note_rejections()
             elif broker_id in current.history.retry_at_ms:
@@ -322,7 +327,9 @@ class OperatorGoals:
                     f"broker {broker_id} lacks its share of the partitions that wait for "
                     f"{brokers_text(gone)}"
                 )
-                goal_plan.delays.add(Obstacle.with_steps(cause, *current.start_or_remove(gone)))
+                goal_plan.delays.add(
+                    Obstacle.with_steps(cause, *current.start_or_remove_steps(gone))
+                )
             else:
                 current.record(goal_plan.goal, GoalState.REACHED)
 
@@ -368,7 +375,7 @@ class OperatorGoals:
         elif broker_id in self._round.drained:
             step = command_step("run {} again", "broker", "fill", broker_id)
             goal_plan.refuse(Obstacle.with_steps(f"broker {broker_id} is marked as drained", step))
-        return goal_plan.refusal is None and not goal_plan.delays.awaits_reports()
+        return goal_plan.refusal is None and not goal_plan.delays.note_missing_reports()
 
     def _rebalance(self, goal_plan: GoalPlan) -> None:
         """Plan the moves of a rebalance.
@@ -380,12 +387,12 @@ class OperatorGoals:
         if current.absent_ms:
             cause = f"the replicas of {brokers_text(current.absent_ms)} are down"
             goal_plan.refuse(
-                Obstacle.with_steps(cause, *current.start_or_remove(current.absent_ms))
+                Obstacle.with_steps(cause, *current.start_or_remove_steps(current.absent_ms))
             )
             return
         if (
             goal_plan.unfinished
-            or goal_plan.delays.awaits_reports()
+            or goal_plan.delays.note_missing_reports()
             or not self._check_cluster_steady(goal_plan)
         ):
             return
@@ -394,9 +401,9 @@ class OperatorGoals:
             self._begin_moves([goal_plan], planned)
         elif current.history.retry_at_ms or current.history.barred_until_ms:
             goal_plan.delays.note_rejections()
-        elif full := current.receivers_without_other_files(current.live, limit, wishes):
+        elif full := current.receivers_if_disks_cleared(current.live, limit, wishes):
             for broker_id in sorted(full):
-                goal_plan.refuse(_lack_of_space(broker_id))
+                goal_plan.refuse(_no_space_obstacle(broker_id))
         else:
             current.record(goal_plan.goal, GoalState.REACHED)
 
@@ -490,7 +497,7 @@ def _drops_needed_replica(current: PlanningRound, partition: PartitionMetadata) 
         partition.move_reason is MoveReason.FACTOR
         and bool(partition.original_order)
         and not partition.adding_replicas
-        and not current.expects_space(partition)
+        and not current.should_wait_for_space(partition)
         and not leaving_replicas(current.state, partition)
     )
 
@@ -504,13 +511,13 @@ def _has_records_only_on(partition: PartitionMetadata, broker_ids: Set[int]) -> 
     return bool(holders) and broker_ids >= {*holders}
 
 
-def _lack_of_space(broker_id: int) -> Obstacle:
+def _no_space_obstacle(broker_id: int) -> Obstacle:
     cause = f"broker {broker_id} lacks the space for its share"
     text = "free some, such as folders that end in -stray"
     return Obstacle.with_steps(cause, manual_step(Action.ENLARGE_DISK, text, node_ids=[broker_id]))
 
 
-def _fulfils(goal: Goal, target: Sequence[int]) -> bool:
+def _replicas_fulfil_goal(goal: Goal, target: Sequence[int]) -> bool:
     """Return whether the target replicas fulfil a drain or a replication factor."""
     return goal.broker_id not in target if goal.drains else len(target) == goal.replication_factor
 

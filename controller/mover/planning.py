@@ -30,7 +30,7 @@ from controller.mover.space import ClusterSpace, Disk, SpaceLimit, all_free_spac
 from controller.partitions.cordons import cordoned_brokers
 from controller.partitions.demotion import drained_brokers
 from controller.partitions.healing_policy import HealingPolicy
-from controller.partitions.remedies import emptying_steps, gone_condition
+from controller.partitions.remedies import emptying_steps, if_gone_for_good_text
 from ottla.core.health.remedies import brokers_text, start_step
 from ottla.core.health.steps import Action, Step, manual_step
 from ottla.core.identifiers import Uuid
@@ -43,13 +43,13 @@ MOVES_MAX: Final = 1_000
 REPORT_WAIT_MS_MAX: Final = 30_000
 """After this time, replicas are replaced without the reports that are missing."""
 SPACE_WAIT_MS_MAX: Final = 600_000
-"""How long lowering a replication factor waits for disk space (`expects_space`).
+"""How long lowering a replication factor waits for disk space (`should_wait_for_space`).
 
 After this time, it keeps the in-sync replicas even if their disks are full.
 """
 
 PlannedMoves: TypeAlias = list[tuple[PartitionMetadata, Change]]
-MayMove: TypeAlias = Callable[[PartitionMetadata], bool]
+PartitionFilter: TypeAlias = Callable[[PartitionMetadata], bool]
 
 
 class PlanningRound:
@@ -90,9 +90,9 @@ class PlanningRound:
         self.silent = self.live - disks.reports.keys()
         self.absent_ms = {b: now_ms - ms for b, ms in history.absent_since_ms.items()}
         self.dead = {b for b, ms in self.absent_ms.items() if ms >= policy.delay_ms}
-        self.dead |= self.brokers_of(GoalKind.REPLACE) & self.absent_ms.keys()
+        self.dead |= self.brokers_with_goal(GoalKind.REPLACE) & self.absent_ms.keys()
         self.cordoned = cordoned_brokers(state)
-        self.drained = self.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE) | (
+        self.drained = self.brokers_with_goal(GoalKind.DRAIN, GoalKind.REMOVE) | (
             drained_brokers(state) - {goal.broker_id for goal in stated}
         )
 
@@ -118,11 +118,11 @@ class PlanningRound:
                     brokers.add(broker_id)
                 else:
                     directories.add((broker_id, stored.directory_id))
-        self.history.on_full(brokers, directories)
+        self.history.on_full_disks(brokers, directories)
 
     # ---- facts
 
-    def brokers_of(self, *kinds: GoalKind) -> set[int]:
+    def brokers_with_goal(self, *kinds: GoalKind) -> set[int]:
         return {g.broker_id for g in self.goals if g.kind in kinds and g.broker_id is not None}
 
     def name(self, partition: PartitionMetadata) -> tuple[str, int]:
@@ -148,11 +148,11 @@ class PlanningRound:
         if history.reports_requested_since_ms is None:
             return True
         return (
-            history.now_ms - max(history.reports_requested_since_ms, history.started_ms)
+            history.now_ms - max(history.reports_requested_since_ms, history.last_broker_start_ms)
             < REPORT_WAIT_MS_MAX
         )
 
-    def expects_space(self, partition: PartitionMetadata) -> bool:
+    def should_wait_for_space(self, partition: PartitionMetadata) -> bool:
         """Return whether lowering the replication factor should wait for disk space, so that the
         full leader can be the replica that is dropped.
 
@@ -169,7 +169,9 @@ class PlanningRound:
         )
 
     def _out_of_sync(self, partition: PartitionMetadata) -> tuple[int, ...]:
-        tolerated_full_replicas = partition.full_replicas if self.expects_space(partition) else ()
+        tolerated_full_replicas = (
+            partition.full_replicas if self.should_wait_for_space(partition) else ()
+        )
         return tuple(
             b
             for b in partition.replicas
@@ -291,7 +293,9 @@ class PlanningRound:
             for b in sorted(self.live | self.absent_ms.keys())
         ]
 
-    def plan(self, may_move: MayMove, brokers: Iterable[Broker], wishes: Wishes) -> PlannedMoves:
+    def plan(
+        self, may_move: PartitionFilter, brokers: Iterable[Broker], wishes: Wishes
+    ) -> PlannedMoves:
         """Plan moves as if all reassignments had ended.
 
         Raises ConfigError if no complete plan exists, unless `wishes` allows a partial plan.
@@ -346,7 +350,7 @@ class PlanningRound:
             b for partition, change in changes if change.added for b in partition.replicas
         } & gone
 
-    def short_of_space(self, filled: Set[int], limit: SpaceLimit) -> set[int]:
+    def brokers_short_of_space(self, filled: Set[int], limit: SpaceLimit) -> set[int]:
         """Return the `filled` brokers that lack space.
 
         A broker lacks space if its disks are filled above `limit`, or if other files take up space
@@ -355,10 +359,10 @@ class PlanningRound:
         """
         free = {b: max(self.space.free_bytes(b, limit), default=-1) for b in filled}
         wishes = Wishes(fill=frozenset(filled), partial=True)
-        receiving = self.receivers_without_other_files(filled, limit, wishes)
+        receiving = self.receivers_if_disks_cleared(filled, limit, wishes)
         return {b for b in filled if b in receiving or free[b] < 0}
 
-    def receivers_without_other_files(
+    def receivers_if_disks_cleared(
         self, cleared: Set[int], limit: SpaceLimit, wishes: Wishes
     ) -> set[int]:
         """Return the brokers that would receive a replica if the disks of the `cleared` brokers
@@ -383,12 +387,12 @@ class PlanningRound:
             self._emptying_steps[key] = emptying_steps(self.state, *key)
         return self._emptying_steps[key]
 
-    def start_or_remove(self, broker_ids: Collection[int]) -> list[Step]:
+    def start_or_remove_steps(self, broker_ids: Collection[int]) -> list[Step]:
         """Return the remedy for brokers that are down, except for those that are drained now."""
-        kept = {*broker_ids} - self.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE)
+        kept = {*broker_ids} - self.brokers_with_goal(GoalKind.DRAIN, GoalKind.REMOVE)
         if not kept:
             return [manual_step(Action.WAIT, f"let the drain of {brokers_text(broker_ids)} end")]
-        return [start_step(kept), *self.emptying_steps(kept, "remove", gone_condition(kept))]
+        return [start_step(kept), *self.emptying_steps(kept, "remove", if_gone_for_good_text(kept))]
 
     # ---- the command
 

@@ -19,7 +19,7 @@ from typing import Final
 from controller.decisions.bounds import check_count
 from controller.decisions.goal_commands import unfinished_partitions
 from controller.decisions.reassignment_commands import named_partition, reassign_partitions
-from controller.decisions.set_aside_commands import folder_text, needed_folders
+from controller.decisions.set_aside_commands import folder_text, folders_not_given_up
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import folder_message, goal_message
 from controller.metadata.goals import Goal, GoalKind, GoalState
@@ -166,14 +166,14 @@ def add_directories(
         sizes = [size for _, size in replicas]
         chosen = space.choose(broker_id, sizes, all_free_space)
         if any(size and disk is None for size, disk in zip(sizes, chosen, strict=True)):
-            lack = lack or _lack_of_space(broker_id, sum(sizes), space)
+            lack = lack or _no_space_message(broker_id, sum(sizes), space)
         for (wanted, size), disk in zip(replicas, chosen, strict=True):
             if disk is not None and disks.has_several_directories(broker_id):
                 wanted.directories.add(broker_id=broker_id, directory_id=disk.add(size))
     return lack
 
 
-def _lack_of_space(broker_id: int, needed_bytes: int, space: ClusterSpace) -> str:
+def _no_space_message(broker_id: int, needed_bytes: int, space: ClusterSpace) -> str:
     free = [
         bytes_text(max(free_bytes, 0))
         for free_bytes in space.free_bytes(broker_id, all_free_space) or (0,)
@@ -220,7 +220,7 @@ def give_up_folders_command(
         raise _invalid_request("give-up needs a broker")
     chosen = {(requested.topic, requested.partition) for requested in arguments.partitions}
     command, losses = pb.GiveUpFolders(broker_id=arguments.broker_id), []
-    for folder in needed_folders(state, arguments.broker_id):
+    for folder in folders_not_given_up(state, arguments.broker_id):
         name = names.parse_set_aside(os.path.basename(folder.path))
         if name is not None and (not chosen or name in chosen):
             records = f"the records that are only in {folder_text(folder)}"

@@ -19,7 +19,7 @@ from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.goals import Goal
 from controller.metadata.state import ClusterState
-from controller.mover.delays import MoveDelays, proofs_by_verifier
+from controller.mover.delays import MoveDelays, proof_progress_by_verifier
 from controller.mover.disks import DiskReports
 from controller.mover.healing import Healing
 from controller.mover.history import MoverHistory
@@ -78,10 +78,10 @@ def decide_round(
     if any(goal.topic_id and goal.topic_id not in state.topics for goal in stated):
         raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "a topic has just been deleted")
     current = PlanningRound(state, DiskReports(reports), policy, history, now_ms, stated)
-    history.on_copies(
+    history.on_copy_progress(
         {(p.topic_id, p.index, b): current.disks.bytes_left(p, b) for p, b in current.copying}
     )
-    history.on_proofs(proofs_by_verifier(current))
+    history.on_proof_progress(proof_progress_by_verifier(current))
     healing = Healing(current)
     status = healing.decide()
     goal_plans = OperatorGoals(current).decide()

@@ -17,7 +17,7 @@ from controller.mover.disks import DiskReports
 from controller.partitions.cordons import cordoned_directories
 from ottla.core.identifiers import Uuid
 
-FREE_SHARE_MAX: Final = 0.9
+USABLE_SHARE_OF_FREE_SPACE: Final = 0.9
 OVERHEAD_SHARE: Final = 0.1
 """The share of a disk that is set aside for indexes and for the reserve of the file system."""
 
@@ -43,7 +43,7 @@ def percent_limit(percent_max: int) -> SpaceLimit:
 
 def most_of_free_space(disks: Sequence[pb.DiskSpace]) -> int:
     """Return how many bytes an operator's goals may add. Producers need the rest meanwhile."""
-    return int(FREE_SHARE_MAX * all_free_space(disks))
+    return int(USABLE_SHARE_OF_FREE_SPACE * all_free_space(disks))
 
 
 def all_free_space(disks: Sequence[pb.DiskSpace]) -> int:
@@ -160,11 +160,17 @@ class ClusterSpace:
         repeated, and each replica gets the fullest disk on which it fits.
         """
         disks = self.usable.get(broker_id, [])
-        shared = _pack(disks, sizes, limit, lambda free, log_count: free // (1 + log_count))
-        return shared if all(shared) else _pack(disks, sizes, limit, lambda free, _: -free)
+        shared = _assign_sizes_to_disks(
+            disks, sizes, limit, lambda free, log_count: free // (1 + log_count)
+        )
+        return (
+            shared
+            if all(shared)
+            else _assign_sizes_to_disks(disks, sizes, limit, lambda free, _: -free)
+        )
 
 
-def _pack(
+def _assign_sizes_to_disks(
     disks: Sequence[Disk], sizes: Sequence[int], limit: SpaceLimit, rank: Callable[[int, int], int]
 ) -> list[Disk | None]:
     """Assign each size, the largest first, to the disk with the highest `rank` in which it fits."""

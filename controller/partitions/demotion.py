@@ -33,7 +33,9 @@ def drained_brokers(state: ClusterState) -> frozenset[int]:
     return frozenset(filter(is_drained, state.brokers))
 
 
-def with_drained(state: ClusterState, broker_id: int, *, is_drained: bool) -> ConfigsChanged:
+def drained_setting_record(
+    state: ClusterState, broker_id: int, *, is_drained: bool
+) -> ConfigsChanged:
     """Return the record that sets or removes the setting of a drained broker."""
     values = dict(state.configs.get((BROKER, str(broker_id)), {}))
     if is_drained:

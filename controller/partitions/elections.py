@@ -113,11 +113,11 @@ class ElectionRules:
 
     min_insync_replicas: int
     unclean_allowed: bool
-    tracks_unmatched: bool = True
+    tracks_unmatched_replicas: bool = True
     """Whether partitions have `unmatched_replicas`: from level 27 on."""
     tracks_last_leader: bool = True
     """Whether partitions have `last_leader_id`: from level 29 on."""
-    needs_proof: bool = True
+    verifies_before_removal: bool = True
     """Whether a replica is removed only after another is verified, as from level 29 on."""
     moves_in_steps: bool = True
     """Whether a move waits only for the replicas that it adds: from level 30 on."""
@@ -131,9 +131,9 @@ class ElectionRules:
         return cls(
             state.min_insync_replicas(topic_name),
             state.unclean_election_allowed(topic_name),
-            tracks_unmatched=finalized_level(state) >= Level.UNMATCHED_REPLICAS,
+            tracks_unmatched_replicas=finalized_level(state) >= Level.UNMATCHED_REPLICAS,
             tracks_last_leader=finalized_level(state) >= Level.LAST_LEADER,
-            needs_proof=finalized_level(state) >= Level.PROOFS,
+            verifies_before_removal=finalized_level(state) >= Level.PROOFS,
             moves_in_steps=finalized_level(state) >= Level.MOVES_IN_STEPS,
         )
 
@@ -165,7 +165,7 @@ def elect(
     )
     waiting = not elected.isr and not elr
     unmatched = partition.unmatched_replicas
-    if elected.may_lack_records and not elected.has_longest_log and rules.tracks_unmatched:
+    if elected.may_lack_records and not elected.has_longest_log and rules.tracks_unmatched_replicas:
         unmatched = partition.replicas
     changed = replace(
         partition,
@@ -409,7 +409,7 @@ def maybe_complete_reassignment(
         return partition
     if not rules.moves_in_steps and not partition.is_target_in_sync:
         return partition
-    if partition.removing_replicas and rules.needs_proof:
+    if partition.removing_replicas and rules.verifies_before_removal:
         return partition
     return with_replicas(partition, partition.target_replicas, (), (), electorate, rules)
 

@@ -37,7 +37,7 @@ from controller.metadata.state import (
 )
 from ottla.core.identifiers import Uuid
 
-LOSSLESS_STOPS: Final = frozenset({pb.STOP_STATE_CLEAN, pb.STOP_STATE_PROCESS_CRASH})
+LOSSLESS_STOP_STATES: Final = frozenset({pb.STOP_STATE_CLEAN, pb.STOP_STATE_PROCESS_CRASH})
 
 
 def marked_epoch(directories: Sequence[pb.DirectoryReport]) -> int:
@@ -47,7 +47,7 @@ def marked_epoch(directories: Sequence[pb.DirectoryReport]) -> int:
     return min(directory.broker_epoch for directory in directories)
 
 
-def is_mounted_further_up(mount_point: str, earlier: str) -> bool:
+def is_parent_mount_point(mount_point: str, earlier: str) -> bool:
     """Return whether `mount_point` is a folder above the mount point `earlier`."""
     return PurePosixPath(mount_point) in PurePosixPath(earlier).parents
 
@@ -68,7 +68,7 @@ def mounts_of(
         old = earlier.get(report.path)
         if (
             old is not None
-            and is_mounted_further_up(report.mount_point, old.mount_point)
+            and is_parent_mount_point(report.mount_point, old.mount_point)
             and (old.is_missing or report.directory_id not in known_ids)
         ):
             return replace(old, is_missing=True)
@@ -140,8 +140,8 @@ def has_returned_intact(
     return all(
         entry.was_eligible
         and (report := reported.get(entry.directory_id)) is not None
-        and report.stop_state in LOSSLESS_STOPS
-        and _is_back(entry, report)
+        and report.stop_state in LOSSLESS_STOP_STATES
+        and _has_expected_broker_epoch(entry, report)
         for entry in former
     )
 
@@ -168,7 +168,7 @@ def _with_missing_state(
     former: FormerDirectory, before: BrokerRegistration | None, report: pb.DirectoryReport | None
 ) -> FormerDirectory:
     if former.is_missing:
-        is_back = report is not None and _is_back(former, report)
+        is_back = report is not None and _has_expected_broker_epoch(former, report)
         return FormerDirectory(former.broker_id, former.directory_id) if is_back else former
     if before is None:
         return former
@@ -179,7 +179,7 @@ def _with_missing_state(
     return former if is_present else missing
 
 
-def _is_back(former: FormerDirectory, report: pb.DirectoryReport) -> bool:
+def _has_expected_broker_epoch(former: FormerDirectory, report: pb.DirectoryReport) -> bool:
     if former.marked_epochs is None or not report.HasField("broker_epoch"):
         return True
     lowest, highest = former.marked_epochs

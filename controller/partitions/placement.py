@@ -24,7 +24,7 @@ from typing import Final
 
 from ottla.core.errors import ErrorCode, ProtocolError
 
-_MASK: Final = 2**64 - 1
+_UINT64_MASK: Final = 2**64 - 1
 _PASSES_MAX: Final = 3
 """The most passes that `_with_even_followers` makes over the new partitions.
 
@@ -55,7 +55,7 @@ def place_replicas(
     Raises INVALID_REPLICATION_FACTOR if there are fewer brokers than replicas, or no broker is
     live.
     """
-    live, fenced = _rings(brokers, replication_factor, seed)
+    live, fenced = _live_and_fenced_rings(brokers, replication_factor, seed)
     start = _splitmix64(seed ^ len(live)) % len(live) + first_partition
     return [
         _choose_replicas(live, _rotated(fenced, step), step, step // len(live), replication_factor)
@@ -75,7 +75,7 @@ def place_evenly(
 
     Raises the errors of `place_replicas`.
     """
-    live, fenced = _rings(brokers, replication_factor, seed)
+    live, fenced = _live_and_fenced_rings(brokers, replication_factor, seed)
     start = _splitmix64(seed ^ len(live)) % len(live)
     leader_counts = Counter(replicas[0] for replicas in existing)
     layout = []
@@ -110,7 +110,7 @@ def with_even_first_replicas(layout: Iterable[tuple[int, ...]]) -> list[tuple[in
     return ordered
 
 
-def _rings(
+def _live_and_fenced_rings(
     brokers: Sequence[UsableBroker], replication_factor: int, seed: int
 ) -> tuple[list[UsableBroker], list[UsableBroker]]:
     """Return the ring of the live brokers and the ring of the fenced brokers."""
@@ -123,14 +123,14 @@ def _rings(
             f"because only {len(brokers)} broker(s) are registered. Start more brokers or ask for "
             "fewer replicas.",
         )
-    live = _ring([broker for broker in brokers if broker.live], seed)
+    live = _rack_alternating_ring([broker for broker in brokers if broker.live], seed)
     if not live:
         raise ProtocolError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
             f"{refusal}: All brokers are currently fenced; no broker is live, so wait until one "
             "has started.",
         )
-    return live, _ring([broker for broker in brokers if not broker.live], seed)
+    return live, _rack_alternating_ring([broker for broker in brokers if not broker.live], seed)
 
 
 def _choose_replicas(
@@ -211,7 +211,7 @@ def _rotated(brokers: list[UsableBroker], by: int) -> list[UsableBroker]:
     return brokers[start:] + brokers[:start]
 
 
-def _ring(brokers: list[UsableBroker], seed: int) -> list[UsableBroker]:
+def _rack_alternating_ring(brokers: list[UsableBroker], seed: int) -> list[UsableBroker]:
     """Order the brokers in a ring in which the racks alternate.
 
     The seed determines the order of the racks, and of the brokers in a rack.
@@ -228,7 +228,7 @@ def _ring(brokers: list[UsableBroker], seed: int) -> list[UsableBroker]:
 
 def _splitmix64(value: int) -> int:
     """Hash a value with the finaliser of splitmix64 (Steele, Lea, Flood 2014)."""
-    value = (value + 0x9E3779B97F4A7C15) & _MASK
-    value = ((value ^ (value >> 30)) * 0xBF58476D1CE4E5B9) & _MASK
-    value = ((value ^ (value >> 27)) * 0x94D049BB133111EB) & _MASK
+    value = (value + 0x9E3779B97F4A7C15) & _UINT64_MASK
+    value = ((value ^ (value >> 30)) * 0xBF58476D1CE4E5B9) & _UINT64_MASK
+    value = ((value ^ (value >> 27)) * 0x94D049BB133111EB) & _UINT64_MASK
     return value ^ (value >> 31)

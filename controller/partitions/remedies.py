@@ -36,13 +36,13 @@ def emptying_steps(
     return [steps[0].only_if(condition), *steps[1:]]
 
 
-def gone_condition(broker_ids: Collection[int]) -> str:
+def if_gone_for_good_text(broker_ids: Collection[int]) -> str:
     return f"if {'it is' if len(broker_ids) == 1 else 'they are'} gone for good"
 
 
-def start_or_remove(state: ClusterState, broker_ids: Collection[int]) -> list[Step]:
+def start_or_remove_steps(state: ClusterState, broker_ids: Collection[int]) -> list[Step]:
     """Return the remedy for brokers that are down, and have replicas."""
-    removal = emptying_steps(state, broker_ids, "remove", gone_condition(broker_ids))
+    removal = emptying_steps(state, broker_ids, "remove", if_gone_for_good_text(broker_ids))
     return [start_step(broker_ids), *removal]
 
 

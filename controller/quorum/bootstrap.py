@@ -51,7 +51,7 @@ from ottla.core.identifiers import Uuid, random_uuid, uuid_from_text, uuid_text
 from ottla.core.levels import Level
 from storage.vfs import OsVfs, Vfs, read_file, replace_file
 
-MARK_NAME = "voter.mark"
+MARK_FILE_NAME = "voter.mark"
 _FIRST_VERSION = "1"
 _VERSIONS = (_FIRST_VERSION, "2", "3", "4", "5", "6", "7")
 """The version of the mark for each level, from Level.FIRST on."""
@@ -135,7 +135,7 @@ def _format_folder(
     if not cluster_id or "\n" in cluster_id:
         raise ConfigError("the cluster id of a voter may not be empty or contain a line break")
     vfs.mkdirs(directory)
-    for name in (MARK_NAME, FILE_NAME):
+    for name in (MARK_FILE_NAME, FILE_NAME):
         if vfs.exists(f"{directory}/{name}"):
             raise ConfigError(
                 f"{directory} already belongs to a voter ({name} exists) and cannot be formatted "
@@ -152,7 +152,7 @@ def read_mark(directory: str, vfs: Vfs) -> VoterMark | None:
     """Return the mark of a folder, or None if it has none. Raises ConfigError if the mark is
     damaged or a newer release wrote it.
     """
-    path = f"{directory}/{MARK_NAME}"
+    path = f"{directory}/{MARK_FILE_NAME}"
     if not vfs.exists(path):
         return None
     content = read_file(vfs, path)
@@ -269,7 +269,7 @@ def write_mark(vfs: Vfs, directory: str, mark: VoterMark) -> None:
         f"state={mark.state.value}\n"
     ).encode()
     data = text + b"crc32c=%08x\n" % crc32c.crc32c(text)
-    replace_file(vfs, f"{directory}/{MARK_NAME}", data)
+    replace_file(vfs, f"{directory}/{MARK_FILE_NAME}", data)
 
 
 def _format_ids(voters: tuple[int, ...]) -> str:

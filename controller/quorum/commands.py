@@ -31,7 +31,7 @@ PART_BYTES_MAX = 48 * 1024 - 64  # the whole entry stays under 48 KiB
 COMMAND_BYTES_MAX = 16 << 20
 """The largest command. A CreateTopics of 10,000 partitions needs about 1 MiB."""
 
-_PART = struct.Struct("<HH")
+_PART_HEADER = struct.Struct("<HH")
 
 
 class EntryKind(IntEnum):
@@ -54,7 +54,7 @@ def encode_command(command: bytes) -> list[bytes]:
     starts = range(0, len(command), PART_BYTES_MAX)
     return [
         bytes([EntryKind.PART])
-        + _PART.pack(number, len(starts))
+        + _PART_HEADER.pack(number, len(starts))
         + command[start : start + PART_BYTES_MAX]
         for number, start in enumerate(starts)
     ]
@@ -93,7 +93,7 @@ class CommandAssembler:
         if not entry:
             raise DecodeError("an entry of the metadata log is empty")
         kind = entry[0]
-        if kind == EntryKind.PART and len(entry) > 1 + _PART.size:
+        if kind == EntryKind.PART and len(entry) > 1 + _PART_HEADER.size:
             return self._feed_part(index, term, entry)
         self.reset()
         if kind == EntryKind.WHOLE:
@@ -103,7 +103,7 @@ class CommandAssembler:
         raise DecodeError(f"an entry of the metadata log has the unknown kind {kind}")
 
     def _feed_part(self, index: int, term: int, entry: bytes) -> Command | None:
-        number, count = _PART.unpack_from(entry, 1)
+        number, count = _PART_HEADER.unpack_from(entry, 1)
         if number == 0:
             self.reset()
             self.term, self.part_count = term, count
@@ -115,7 +115,7 @@ class CommandAssembler:
         ):
             self.reset()
             return None
-        self.parts += entry[1 + _PART.size :]
+        self.parts += entry[1 + _PART_HEADER.size :]
         self.received_count = number + 1
         self.next_index = index + 1
         if self.received_count < self.part_count:

@@ -47,7 +47,7 @@ _log = logging.getLogger(__name__)
 QUEUED_BYTES_MAX = 32 << 20
 BATCH_BYTES_MAX = 1 << 20
 _POLL_SECONDS = 0.5
-_REDIAL_PAUSES_MS = (0, 10, 30)
+_GONE_PROBE_PAUSES_MS = (0, 10, 30)
 """The pause before each connection attempt that tests whether a voter's process is gone.
 
 There are several attempts, because a dying process may accept connections for a moment after its
@@ -65,7 +65,7 @@ REFUSAL_BACKOFF_FACTOR = 5
 
 def open_channel(address: Address, peer_id: int, tls: QuorumTls | None) -> grpc.Channel:
     """Open a channel to the Raft listener of the node `peer_id`."""
-    if tls is None or not tls.dials:
+    if tls is None or not tls.dials_with_tls:
         return grpc.insecure_channel(str(address), options=channel_options())
     options = (*channel_options(), ("grpc.ssl_target_name_override", tls.name_of(peer_id)))
     return grpc.secure_channel(str(address), tls.channel_credentials(), options=options)
@@ -339,7 +339,7 @@ class Peer:
         """Return whether no process listens at that address. The kernel then refuses connections at
         once. A time-out or a missing route proves nothing.
         """
-        for pause_ms in _REDIAL_PAUSES_MS:
+        for pause_ms in _GONE_PROBE_PAUSES_MS:
             if self._closing.wait(pause_ms / 1000):
                 break
             try:

@@ -17,7 +17,7 @@ from __future__ import annotations
 import random
 
 from controller.quorum.voter_set import VoterSet
-from controller.timeouts import DELAY_MARGIN_FACTOR, UsualDelay
+from controller.timeouts import DELAY_MARGIN_FACTOR, PeerDelayEstimator
 
 BACKOFF_FACTOR_MAX = 4  # the most that failed elections multiply the timeout by
 DELAY_FACTOR_MAX = 10  # the most that late heartbeats multiply the timeout by
@@ -43,7 +43,7 @@ class Elections:
         self._elections_without_leader = 0  # elections since this voter last heard from a leader
         self._leader_contact_at = float("-inf")
         self._is_leader_gone = False
-        self._delay = UsualDelay()
+        self._delay = PeerDelayEstimator()
         self._silence_ms_min = 0
 
     # Waiting for a leader
@@ -60,7 +60,7 @@ class Elections:
         ):
             self._delay.note(1000 * seconds, 1000 * now)
 
-    def note_distance(self, silence_ms_min: int) -> bool:
+    def note_network_silence(self, silence_ms_min: int) -> bool:
         """Record the longest gap between messages that network latency alone can explain
         (controller/distance.py).
 

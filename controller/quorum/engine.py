@@ -17,7 +17,7 @@ every message of an idle quorum. `_flush` fixes the order of effects in a turn:
   because each turn ends with a sync, and the journal also syncs before the commit index rises.
 
 If any method raises an OSError of the journal or an InvariantError, this voter must stop. The
-exception is `ForeignLeader`, after which the log is unchanged and the voter can continue.
+exception is `ConflictingLeader`, after which the log is unchanged and the voter can continue.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ APPLY_SECONDS_MAX = 0.02  # per turn, so that a long backlog does not delay hear
 IDLE_SECONDS_MAX = 0.5
 
 
-class ForeignLeader(InvariantError):
+class ConflictingLeader(InvariantError):
     """A leader's term or log contradicts this voter's in a way that Raft rules out.
 
     Unless Ottla has a bug, one of the two nodes runs on a copy of a metadata folder, or belongs to
@@ -313,7 +313,7 @@ class RaftEngine:
     def _tick(self) -> None:
         # Check the network's latency in every tick, not only when a message arrives. A burst of
         # traffic that saturates the network link also drops the messages that follow.
-        if self._elections.note_distance(distance.silence_ms_min()):
+        if self._elections.note_network_silence(distance.silence_ms_min()):
             self._update_check_quorum_timeout(library.now())
         self._maybe_request_pre_votes()
         self.raft.tick()
@@ -367,7 +367,7 @@ class RaftEngine:
             self._respond_to_leader(leader, self.last_log_index() + 1)
             return False
         if self.is_leading() and request.term == raft.current_term:
-            raise ForeignLeader(f"two leaders in one term, {request.term}")
+            raise ConflictingLeader(f"two leaders in one term, {request.term}")
         if request.term > raft.current_term:
             raft.is_transfer_target = False
             raft.set_term(request.term, voted_for=None)
@@ -456,7 +456,7 @@ class RaftEngine:
 
     def _check_uncommitted(self, index: int) -> None:
         if index <= self.raft.commit_index:
-            raise ForeignLeader(f"the leader contradicts the committed entry {index}")
+            raise ConflictingLeader(f"the leader contradicts the committed entry {index}")
 
     def _advance_commit_index(self, index: int) -> None:
         if index > self.raft.commit_index:

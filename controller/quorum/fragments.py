@@ -27,7 +27,9 @@ from ottla.core.errors import DecodeError
 
 FRAGMENT_BYTES = 4 * 1024  # 33 ms at 1 Mbit/s
 WINDOW_MIN, WINDOW_MAX = 2, 128  # fragments in flight
-RECEIPT_MS_MAX = 350  # A later receipt shrinks the window. This is a third of a ping's time-out.
+SLOW_RECEIPT_AFTER_MS = (
+    350  # A later receipt shrinks the window. This is a third of a ping's time-out.
+)
 HEARTBEAT_INTERVAL_MS_MIN = 30
 """The receiver drops a fragment's heartbeat if it delivered one less than this long ago."""
 
@@ -86,7 +88,7 @@ class FragmentSender:
         call has ended.
         """
         encoded = raft_pb2.Batch(messages=messages).SerializeToString()
-        heartbeat = _heartbeat_for(messages)
+        heartbeat = _empty_append_entries_for(messages)
         for start in range(0, len(encoded), FRAGMENT_BYTES):
             try:
                 self._wait_for_window()
@@ -104,13 +106,13 @@ class FragmentSender:
     def _wait_for_window(self) -> None:
         while len(self._sent_ms) >= self._window:
             next(self._receipts)
-            if self._clock.now_ms() - self._sent_ms.popleft() <= RECEIPT_MS_MAX:
+            if self._clock.now_ms() - self._sent_ms.popleft() <= SLOW_RECEIPT_AFTER_MS:
                 self._window = min(self._window + 0.5, WINDOW_MAX)
             else:
                 self._window = max(self._window - 1, WINDOW_MIN)
 
 
-def _heartbeat_for(messages: Sequence[raft_pb2.Message]) -> list[raft_pb2.Message]:
+def _empty_append_entries_for(messages: Sequence[raft_pb2.Message]) -> list[raft_pb2.Message]:
     """Return a heartbeat with the term of the first AppendEntries in `messages`.
 
     Returns an empty list if there is no AppendEntries.

@@ -177,10 +177,10 @@ class Journal:
         journal._file = vfs.open(path, OpenMode.WRITE)
         journal._size = size
         journal._end = journal._durable_end = scan.end
-        if scan.dirty_end > scan.end:
+        if scan.nonzero_bytes_end > scan.end:
             # Overwrite the remains of a torn write. Otherwise they could be read as records once
             # new records end where the remains begin.
-            journal._write(journal._file, bytes(scan.dirty_end - scan.end), scan.end)
+            journal._write(journal._file, bytes(scan.nonzero_bytes_end - scan.end), scan.end)
         journal.incarnation += 1
         journal._append(layout.encode_number_body(RecordKind.START, journal.incarnation))
         journal.sync()

@@ -59,9 +59,9 @@ _CRC = struct.Struct("<I")
 _RECORD = struct.Struct("<IIQQ")
 _U64 = struct.Struct("<Q")
 _ENTRY = struct.Struct("<BQQ")
-_NUMBER = struct.Struct("<BQ")
-_VOTE = struct.Struct("<BQi")
-_START = struct.Struct("<8sI")
+_NUMBER_BODY_STRUCT = struct.Struct("<BQ")
+_VOTE_BODY_STRUCT = struct.Struct("<BQi")
+_MAGIC_AND_VERSION = struct.Struct("<8sI")
 
 
 class RecordKind(IntEnum):
@@ -98,13 +98,13 @@ class Header:
 class ScanResult:
     """The content of a journal: the bodies of its records up to `end`.
 
-    The bytes from `end` to `dirty_end` are remains of writes that a crash interrupted.
+    The bytes from `end` to `nonzero_bytes_end` are remains of writes that a crash interrupted.
     """
 
     header: Header
     bodies: list[bytes]
     end: int
-    dirty_end: int
+    nonzero_bytes_end: int
 
 
 def encode_entry_body(index: int, term: int, command: bytes) -> bytes:
@@ -112,11 +112,11 @@ def encode_entry_body(index: int, term: int, command: bytes) -> bytes:
 
 
 def encode_number_body(kind: RecordKind, number: int) -> bytes:
-    return _NUMBER.pack(kind, number)
+    return _NUMBER_BODY_STRUCT.pack(kind, number)
 
 
 def encode_vote_body(term: int, voted_for: int | None) -> bytes:
-    return _VOTE.pack(RecordKind.VOTE, term, -1 if voted_for is None else voted_for)
+    return _VOTE_BODY_STRUCT.pack(RecordKind.VOTE, term, -1 if voted_for is None else voted_for)
 
 
 def parse_entry(body: bytes) -> tuple[bytes, int, int]:
@@ -126,12 +126,12 @@ def parse_entry(body: bytes) -> tuple[bytes, int, int]:
 
 
 def parse_number(body: bytes) -> int:
-    number: int = _NUMBER.unpack(body)[1]
+    number: int = _NUMBER_BODY_STRUCT.unpack(body)[1]
     return number
 
 
 def parse_vote(body: bytes) -> tuple[int, int | None]:
-    _, term, voted_for = _VOTE.unpack(body)
+    _, term, voted_for = _VOTE_BODY_STRUCT.unpack(body)
     return term, None if voted_for < 0 else voted_for
 
 
@@ -220,11 +220,11 @@ def refuse_newer_file(vfs: Vfs, path: str, magic: bytes, version_max: int) -> No
         return
     file = vfs.open(path, OpenMode.READ)
     try:
-        start = file.pread(_START.size, 0)
+        start = file.pread(_MAGIC_AND_VERSION.size, 0)
     finally:
         file.close()
-    if len(start) == _START.size:
-        file_magic, version = _START.unpack(start)
+    if len(start) == _MAGIC_AND_VERSION.size:
+        file_magic, version = _MAGIC_AND_VERSION.unpack(start)
         if file_magic == magic and version > version_max:
             raise NewerFormat(path, version, version_max)
 

@@ -45,7 +45,7 @@ class SilenceTimer:
     def on_batch(self) -> None:
         self._since_ms = None
 
-    def on_claim(self, now_ms: int) -> bool:
+    def on_rival_connection(self, now_ms: int) -> bool:
         """Record that another process claims the voter, and return whether the current caller
         counts as dead.
         """

@@ -48,7 +48,7 @@ from ottla.core.identifiers import Uuid
 _log = logging.getLogger(__name__)
 
 CALLS_MAX = 4 * VOTERS_MAX + 4  # each call occupies a thread, a refused one only briefly
-CLOCK_AGE_MS_MAX = 2_000
+PEER_WALL_TIME_AGE_MS_MAX = 2_000
 """How long the last reported wall time of a silent voter is used."""
 REMEMBERED_PROCESSES_MAX = 64  # accepted processes that are remembered
 
@@ -166,7 +166,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             return None
         timestamp_ms, heard_ms = self._clocks[peer_id]
         age_ms = self._clock.now_ms() - heard_ms
-        return timestamp_ms + age_ms if age_ms <= CLOCK_AGE_MS_MAX else None
+        return timestamp_ms + age_ms if age_ms <= PEER_WALL_TIME_AGE_MS_MAX else None
 
     def Exchange(  # noqa: N802 - the name in the proto
         self, request_iterator: Any, context: Any
@@ -183,7 +183,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         fragments = FragmentReceiver(self._clock)
         try:
             for batch in request_iterator:
-                if self._tls is not None and (fault := self._tls.revocation_of(chain)):
+                if self._tls is not None and (fault := self._tls.revocation_reason_of(chain)):
                     self._refusals.warn(context.peer(), fault)
                     break
                 call.silence.on_batch()
@@ -289,7 +289,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         if not claimed.context.is_active():
             return False
         has_keepalives = self._events.level >= KEEPALIVES_LEVEL_MIN
-        return not (has_keepalives and claimed.silence.on_claim(self._clock.now_ms()))
+        return not (has_keepalives and claimed.silence.on_rival_connection(self._clock.now_ms()))
 
     def _register_call(self, call: _IncomingCall, hello: raft_pb2.Hello) -> None:
         self._incoming_calls[call.peer_id] = call

@@ -19,7 +19,7 @@ from dataclasses import asdict, dataclass
 from typing import Final
 
 from controller.generated import raft_pb2
-from controller.partitions.missing_directories import is_mounted_further_up
+from controller.partitions.missing_directories import is_parent_mount_point
 from controller.quorum.voter_set import VOTERS_MAX
 from ottla.core.identifiers import Uuid
 from storage.vfs import Vfs, read_file, replace_file
@@ -79,7 +79,7 @@ class VoterMounts:
         reported = (voter_directory_id.hex(), hello.internal.host, hello.folder)
         if (remembered.directory_id, remembered.host, remembered.path) != reported:
             return ""
-        is_missing = is_mounted_further_up(hello.mount_point, remembered.mount_point)
+        is_missing = is_parent_mount_point(hello.mount_point, remembered.mount_point)
         return remembered.mount_point if is_missing else ""
 
     def save(self) -> None:

@@ -37,7 +37,7 @@ class NonVoter:
     """
     was_voter: bool = False
     """Whether this controller's own log still lists it as a voter."""
-    is_of_other_quorum: bool = False
+    belongs_to_other_quorum: bool = False
     """Whether the folder was formatted for a new cluster, or a recovery has replaced its quorum."""
 
 
@@ -76,7 +76,7 @@ def non_voter_problem(own: LocalController, node: NonVoter, others: Statuses) ->
         return _not_a_voter_problem(cause, [remedies.stop_node_step(own.node_id)])
     if not node.was_voter and own.joins_by_itself(others):
         return None
-    if node.is_of_other_quorum:
+    if node.belongs_to_other_quorum:
         cause += f", because {own.folder} was formatted again, or is older than a recovery"
         steps = [remedies.stop_node_step(own.node_id), *remedies.rejoin_steps(own, others)]
         return _not_a_voter_problem(cause, steps)

@@ -24,7 +24,7 @@ from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 
 SILENT_SECONDS = 10.0  # longer than the longest time between two elections
-IGNORE_SECONDS = 10.0  # how long a leader is ignored after it has contradicted this voter
+IGNORE_LEADER_SECONDS = 10.0  # how long a leader is ignored after it has contradicted this voter
 
 
 class Peers:
@@ -64,8 +64,8 @@ class Peers:
         self._last_message_at[peer_id] = library.now()
 
     def ignore(self, peer_id: int) -> None:
-        """Ignore a leader whose log or term contradicts this voter's, for IGNORE_SECONDS."""
-        self._ignored_until[peer_id] = library.now() + IGNORE_SECONDS
+        """Ignore a leader whose log or term contradicts this voter's, for IGNORE_LEADER_SECONDS."""
+        self._ignored_until[peer_id] = library.now() + IGNORE_LEADER_SECONDS
 
     def problems(self) -> Iterator[Problem]:
         """Report the leaders that are ignored."""

@@ -62,7 +62,7 @@ _log = logging.getLogger(__name__)
 WAITING_COMMANDS_MAX = 4096
 WAITING_BYTES_MAX = 64 << 20
 STOP_SECONDS_MAX = 5.0
-CHANGE_MARGIN_MS = 500
+VOTER_CHANGE_MARGIN_MS = 500
 """How much longer the caller waits for a change of voters than the leader does. The leader can then
 report why the change is late, which says more than a missing response."""
 
@@ -333,7 +333,7 @@ class RaftMetadataLog:
     ) -> None:
         if not self._voter.is_leading:
             raise NotLeader(self._leader_hint())
-        await self._post_and_await_outcome(event, timeout_ms + CHANGE_MARGIN_MS)
+        await self._post_and_await_outcome(event, timeout_ms + VOTER_CHANGE_MARGIN_MS)
 
     def add_leadership_listener(self, listener: Callable[[Leadership], None]) -> None:
         """Call `listener` at each change of leadership, and at once if the leadership is known."""

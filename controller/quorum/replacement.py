@@ -25,7 +25,13 @@ from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState
 from controller.quorum import journal, library, snapshot
 from controller.quorum.applied import AppliedState
-from controller.quorum.bootstrap import MARK_NAME, MarkState, VoterMark, mark_version, write_mark
+from controller.quorum.bootstrap import (
+    MARK_FILE_NAME,
+    MarkState,
+    VoterMark,
+    mark_version,
+    write_mark,
+)
 from controller.quorum.commands import CommandAssembler
 from controller.quorum.journal import Entry, Journal
 from controller.quorum.journal_format import Header
@@ -108,7 +114,7 @@ def back_up_files(vfs: Vfs, folder: str) -> str | None:
 
     Returns None if there are no files.
     """
-    names = (MARK_NAME, journal.FILE_NAME, snapshot.FILE_NAME)
+    names = (MARK_FILE_NAME, journal.FILE_NAME, snapshot.FILE_NAME)
     existing = [name for name in names if vfs.exists(f"{folder}/{name}")]
     if not existing:
         return None

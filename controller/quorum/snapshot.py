@@ -41,13 +41,13 @@ VERSION = 2
 SNAPSHOT_BYTES_MAX = 1 << 30
 PIECE_BYTES_MAX = 256 * 1024
 
-_PREFIX = struct.Struct("<8sI")
+_MAGIC_AND_VERSION = struct.Struct("<8sI")
 _ENTRY = struct.Struct("<QQI")
-_PARTIAL = struct.Struct("<QQHHI")
-_VOTERS = struct.Struct("<QH")
-_SIZE = struct.Struct("<Q")
+_PARTIAL_COMMAND_HEADER = struct.Struct("<QQHHI")
+_VOTERS_HEADER = struct.Struct("<QH")
+_STATE_SIZE_STRUCT = struct.Struct("<Q")
 _CRC = struct.Struct("<I")
-_PIECE = struct.Struct("<QQQQ")
+_PIECE_HEADER = struct.Struct("<QQQQ")
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,12 +73,12 @@ class Snapshot:
         return [self.previous, self.last]
 
     def encode(self) -> bytes:
-        parts = [_PREFIX.pack(MAGIC, VERSION)]
+        parts = [_MAGIC_AND_VERSION.pack(MAGIC, VERSION)]
         for command, index, term in self.entries:
             parts += [_ENTRY.pack(index, term, len(command)), command]
         assembler = self.partial
         parts.append(
-            _PARTIAL.pack(
+            _PARTIAL_COMMAND_HEADER.pack(
                 assembler.term,
                 assembler.next_index,
                 assembler.part_count,
@@ -89,17 +89,17 @@ class Snapshot:
         index, voters = (
             (0, b"") if self.voters is None else (self.voters[0], self.voters[1].encode())
         )
-        parts += [assembler.parts, _VOTERS.pack(index, len(voters)), voters]
-        parts += [_SIZE.pack(len(self.state)), self.state]
+        parts += [assembler.parts, _VOTERS_HEADER.pack(index, len(voters)), voters]
+        parts += [_STATE_SIZE_STRUCT.pack(len(self.state)), self.state]
         content = b"".join(parts)
         return content + _CRC.pack(crc32c.crc32c(content))
 
     @classmethod
     def decode(cls, content: bytes) -> Snapshot:
         """Decode a snapshot. Raises DecodeError with the reason if it is invalid."""
-        if len(content) < _PREFIX.size + _CRC.size:
+        if len(content) < _MAGIC_AND_VERSION.size + _CRC.size:
             raise DecodeError(f"it has only {len(content)} bytes")
-        magic, version = _PREFIX.unpack_from(content)
+        magic, version = _MAGIC_AND_VERSION.unpack_from(content)
         if magic != MAGIC:
             raise DecodeError("it does not begin with the magic bytes of a snapshot")
         body = memoryview(content)[: -_CRC.size]
@@ -108,7 +108,7 @@ class Snapshot:
         if version != VERSION:
             raise DecodeError(f"it has format version {version}, this release reads {VERSION}")
         try:
-            return cls._decode_body(_Reader(bytes(body), _PREFIX.size))
+            return cls._decode_body(_Reader(bytes(body), _MAGIC_AND_VERSION.size))
         except struct.error as error:
             raise DecodeError("its fields do not fit its size") from error
 
@@ -118,11 +118,11 @@ class Snapshot:
         for _ in range(2):
             index, term, size = reader.fields(_ENTRY)
             entries.append((reader.bytes(size), index, term))
-        term, next_index, count, received, size = reader.fields(_PARTIAL)
+        term, next_index, count, received, size = reader.fields(_PARTIAL_COMMAND_HEADER)
         partial = CommandAssembler(term, next_index, count, reader.bytes(size), received)
-        index, size = reader.fields(_VOTERS)
+        index, size = reader.fields(_VOTERS_HEADER)
         voters = (index, VoterSet.decode(reader.bytes(size))) if size else None
-        (size,) = reader.fields(_SIZE)
+        (size,) = reader.fields(_STATE_SIZE_STRUCT)
         return cls(entries[0], entries[1], partial, voters, reader.bytes(size))
 
 
@@ -179,7 +179,7 @@ class OutgoingSnapshot:
         start = self._position
         data = self._content[start : start + PIECE_BYTES_MAX]
         self._position = start + len(data)
-        header = _PIECE.pack(self._index, self._term, len(self._content), start)
+        header = _PIECE_HEADER.pack(self._index, self._term, len(self._content), start)
         return header + data, start == 0, self._position >= len(self._content)
 
 
@@ -198,9 +198,9 @@ class IncomingSnapshot:
 
         Raises DecodeError if `piece` is invalid.
         """
-        if len(piece) < _PIECE.size:
+        if len(piece) < _PIECE_HEADER.size:
             raise DecodeError("a piece of a snapshot is too short")
-        index, term, total, position = _PIECE.unpack_from(piece)
+        index, term, total, position = _PIECE_HEADER.unpack_from(piece)
         if total > SNAPSHOT_BYTES_MAX:
             raise DecodeError(f"a snapshot of {total} bytes exceeds the limit")
         identity = (index, term, total)
@@ -210,7 +210,7 @@ class IncomingSnapshot:
         if identity != self._identity or position != len(self._content):
             self.reset()
             return None
-        self._content += piece[_PIECE.size :]
+        self._content += piece[_PIECE_HEADER.size :]
         if len(self._content) < total:
             return None
         content = bytes(self._content)

@@ -43,14 +43,14 @@ class QuorumTls:
     name_of: Callable[[int], str] = identity
     accepts_plaintext: bool = False
     """Whether callers may also come without TLS, because the cluster is changing to it."""
-    dials: bool = True
+    dials_with_tls: bool = True
     """Whether this voter uses TLS when it calls others."""
     fault_of: Callable[[bytes], str | None] = lambda chain: None
     """Returns why a caller is refused although gRPC has verified its chain, or None.
 
     Its argument is the result of `peer_certificate_chain`.
     """
-    revocation_of: Callable[[bytes], str | None] = lambda chain: None
+    revocation_reason_of: Callable[[bytes], str | None] = lambda chain: None
     """Returns why a certificate chain is revoked, or None.
 
     Unlike `fault_of`, it is checked for each batch of messages, so a revocation also ends open

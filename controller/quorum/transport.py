@@ -40,7 +40,7 @@ _log = logging.getLogger(__name__)
 
 STOP_SECONDS_MAX = 3.0
 # While more bytes are queued for a voter, no further piece of a snapshot is queued for it.
-CREDIT_BYTES_MAX = 4 << 20
+SNAPSHOT_QUEUED_BYTES_MAX = 4 << 20
 
 
 class Transport:
@@ -112,7 +112,7 @@ class Transport:
     def has_credit(self, peer_id: int) -> bool:
         """Return whether the queue for this voter has room for another piece of a snapshot."""
         peer = self._peers.get(peer_id)
-        return peer is not None and peer.queued_bytes < CREDIT_BYTES_MAX
+        return peer is not None and peer.queued_bytes < SNAPSHOT_QUEUED_BYTES_MAX
 
     def software_of(self, peer_id: int) -> Software | None:
         """Return the release of a voter, or None if it has not called yet."""

@@ -19,7 +19,7 @@ from crc32c import crc32c
 
 from controller.quorum import journal, snapshot
 from controller.quorum.bootstrap import (
-    MARK_NAME,
+    MARK_FILE_NAME,
     VoterMark,
     block_earlier_releases,
     decode_mark,
@@ -80,7 +80,7 @@ class VoterFiles:
         self.read_bytes = 0
         damaged = []
         try:
-            content = read_file_uncached(self._vfs, f"{self._folder}/{MARK_NAME}")
+            content = read_file_uncached(self._vfs, f"{self._folder}/{MARK_FILE_NAME}")
             if decode_mark(content).directory_id != self._mark.directory_id:
                 return []
             # A flipped bit in the checksum's text can leave its value unchanged: a leading "0"
@@ -90,7 +90,7 @@ class VoterFiles:
         except FileNotFoundError:
             return []
         except (ValueError, KeyError):
-            damaged.append(MARK_NAME)
+            damaged.append(MARK_FILE_NAME)
             with self._mark_lock:
                 write_mark(self._vfs, self._folder, self._mark)
         if not self.is_rewrite_due:

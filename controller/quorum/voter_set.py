@@ -29,10 +29,10 @@ from ottla.core.identifiers import NIL_UUID, Uuid
 
 VOTERS_MAX = 15
 HOST_BYTES_MAX = 255
-RECOVERY_INDEX_STEP = 1_000_000_000
+RECOVERY_INDEX_JUMP = 1_000_000_000
 """How far `ottla recover` puts the new set of voters above every index that it has seen."""
 
-_VOTER = struct.Struct("<i16s")
+_VOTER_IDS_STRUCT = struct.Struct("<i16s")
 _PORT = struct.Struct("<H")
 
 
@@ -90,7 +90,7 @@ class VoterSet:
         parts = [bytes([len(self.voters)])]
         for node_id in self.ids:
             node = self.voters[node_id]
-            parts.append(_VOTER.pack(node_id, node.directory_id or NIL_UUID))
+            parts.append(_VOTER_IDS_STRUCT.pack(node_id, node.directory_id or NIL_UUID))
             parts += [_encode_address(node.raft), _encode_address(node.internal)]
         return b"".join(parts)
 
@@ -101,8 +101,8 @@ class VoterSet:
             voters: dict[int, VoterNode] = {}
             position = 1
             for _ in range(data[0]):
-                node_id, directory_id = _VOTER.unpack_from(data, position)
-                raft, position = _decode_address(data, position + _VOTER.size)
+                node_id, directory_id = _VOTER_IDS_STRUCT.unpack_from(data, position)
+                raft, position = _decode_address(data, position + _VOTER_IDS_STRUCT.size)
                 internal, position = _decode_address(data, position)
                 known_directory_id = None if directory_id == NIL_UUID else directory_id
                 voters[node_id] = VoterNode(known_directory_id, raft, internal)

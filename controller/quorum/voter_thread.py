@@ -31,7 +31,7 @@ from controller.quorum.bootstrap import check_founders, open_voter
 from controller.quorum.contacts import MajorityContactTracker
 from controller.quorum.description import describe_quorum
 from controller.quorum.disk_probe import DiskProbe
-from controller.quorum.engine import ForeignLeader, RaftEngine
+from controller.quorum.engine import ConflictingLeader, RaftEngine
 from controller.quorum.inbox import (
     AddVoter,
     AdmitVoter,
@@ -64,7 +64,7 @@ from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
 from controller.quorum.transport import Transport, VoterIdentity
 from controller.quorum.voter_files import VoterFiles
-from controller.quorum.voter_set import RECOVERY_INDEX_STEP, founders
+from controller.quorum.voter_set import RECOVERY_INDEX_JUMP, founders
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError
 from ottla.core.health.problems import Problem
@@ -156,7 +156,7 @@ class VoterThread:
         if was_voter and members.is_member_of(voters):
             return None
         is_of_other_quorum = (
-            members.index == 0 or reported_index >= members.index + RECOVERY_INDEX_STEP
+            members.index == 0 or reported_index >= members.index + RECOVERY_INDEX_JUMP
         )
         return NonVoter(
             members.directory_id,
@@ -536,7 +536,7 @@ class VoterThread:
                 if isinstance(message, TimeoutNow):
                     self.transferred_term = message.term + 1
                 needs_turn |= engine.receive(peer_id, message)
-        except ForeignLeader as error:
+        except ConflictingLeader as error:
             _log.error("the messages of voter %d are ignored: %s", peer_id, error)
             self.peers.ignore(peer_id)
             return True

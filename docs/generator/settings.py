@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from broker.server.settings import NodeSettings
 from broker.settings.declared import declared_settings, text_of
-from broker.settings.kafka import RAISED_TO_MINIMUM
+from broker.settings.kafka import SETTINGS_RAISED_TO_MINIMUM
 from docs.generator.tables import NOTICE, table
 from ottla.core.configs.broker_configs import (
     CLUSTER_WIDE_ONLY,
@@ -84,7 +84,7 @@ def settings() -> str:
             "\n## Metrics subscriptions\n\n",
             table(head, map(_config_row, CLIENT_METRICS_CONFIGS.values())),
             "\n" + BELOW_MINIMUM_INTRODUCTION,
-            *(f"- `{name}`\n" for name in sorted(RAISED_TO_MINIMUM)),
+            *(f"- `{name}`\n" for name in sorted(SETTINGS_RAISED_TO_MINIMUM)),
             "\n" + DEFAULT_ONLY_INTRODUCTION,
             table(("setting", "of", "default", "meaning"), _no_effect_rows()),
         )

@@ -16,7 +16,7 @@ import obstore
 from obstore.exceptions import NotFoundError
 
 from storage.archive.cloud_clients import Client, create_client
-from storage.archive.layout import may_be_object
+from storage.archive.layout import may_be_archive_key
 from storage.archive.store import ListedObject, MissingObject, StoreError
 from storage.archive.urls import Bucket, check_key
 from storage.vfs import Buffer
@@ -253,7 +253,7 @@ class CloudStore:
             return True
         if listed.size:
             return False
-        if not may_be_object(key):
+        if not may_be_archive_key(key):
             return True
         async with self._request(f"read {key}") as client:
             try:

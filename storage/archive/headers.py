@@ -46,7 +46,7 @@ def batch_positions(data: Buffer) -> array[int]:
     positions, position, size = array("I", [0]), 0, len(data)
     unpack, append = _SIZE_FIELDS.unpack_from, positions.append
     while position < size:
-        step_end = step_end_from(data, position)
+        step_end = scan_step_end(data, position)
         while position < step_end:
             length, magic = unpack(data, position)
             end = position + LENGTH_OVERHEAD + length
@@ -64,7 +64,7 @@ def iter_runs(data: Buffer, offset: int) -> Iterator[BatchRun]:
     """
     position, size, unpack = 0, len(data), _OFFSET_FIELDS.unpack_from
     while position < size:
-        start, step_end = position, step_end_from(data, position)
+        start, step_end = position, scan_step_end(data, position)
         base_offset, *_ = unpack(data, position)
         end_offset = base_offset
         if base_offset < offset:
@@ -84,7 +84,7 @@ def iter_runs(data: Buffer, offset: int) -> Iterator[BatchRun]:
         pause(batch_count)
 
 
-def step_end_from(data: Buffer, position: int) -> int:
+def scan_step_end(data: Buffer, position: int) -> int:
     """Return the end of the step that begins at `position`.
 
     A whole header fits at each position before that end. Raises DecodeError if no header fits at

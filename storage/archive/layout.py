@@ -68,12 +68,12 @@ def pins_prefix(cluster_id: str) -> str:
     return f"{cluster_id}/pins/"
 
 
-def owner_of(key: str) -> str:
+def cluster_id_of_key(key: str) -> str:
     """Return the cluster id with which a key begins."""
     return key.partition("/")[0]
 
 
-def may_be_object(key: str) -> bool:
+def may_be_archive_key(key: str) -> bool:
     """Return whether a key is directly in one of the archive's folders."""
     match key.split("/"):
         case ["clusters", _] | [_, "data" | "manifests" | "heads" | "pins", _]:

@@ -27,7 +27,7 @@ from storage.generated.archive_pb2 import Extent, Head, Location, Manifest, Page
 M = TypeVar("M", bound=Message)
 
 _INLINE_BYTES_MAX: Final = 64 * 1024
-_UNPUBLISHED_MAX: Final = 2
+_UNPUBLISHED_GENERATIONS_MAX: Final = 2
 """How many generations the newest manifest may be ahead of the newest head in an intact archive.
 
 One manifest may be committed but not yet published, and a repair may have written another.
@@ -121,7 +121,7 @@ async def latest_manifest(
     if heads and stored:
         head_generation, _ = heads[0]
         stored_generation, _ = stored[0]
-        if stored_generation > head_generation + _UNPUBLISHED_MAX:
+        if stored_generation > head_generation + _UNPUBLISHED_GENERATIONS_MAX:
             cause = (
                 f"is missing: the heads end at generation {head_generation} and the manifests at "
                 f"{stored_generation}, as in a copy that is not finished"

@@ -29,7 +29,7 @@ from ottla.record.batch import (
     read_header,
 )
 from ottla.record.control import ControlRecordType
-from storage.archive.headers import raise_invalid_batch, step_end_from
+from storage.archive.headers import raise_invalid_batch, scan_step_end
 from storage.archive.store import Store, StoreError
 from storage.generated.archive_pb2 import Extent, Location, OpenTransaction, Page, Partition
 from storage.process.memory import BufferKind, budget
@@ -82,7 +82,7 @@ class ExtentScanner:
         max_timestamp, position, view = -1, 0, memoryview(batches)
         size, unpack = len(view), _SCANNED_FIELDS.unpack_from
         while position < size:
-            step_end = step_end_from(view, position)
+            step_end = scan_step_end(view, position)
             while position < step_end:
                 base_offset, length, leader_epoch, magic, crc, attributes, last_delta, timestamp = (
                     unpack(view, position)
@@ -154,7 +154,7 @@ def set_first_aborted_offset(extent: Extent) -> None:
         extent.first_aborted_offset = min(aborted.first_offset for aborted in extent.aborted)
 
 
-def extent_below(extent: Extent, batches: bytes, offset: int) -> Extent | None:
+def extent_truncated_at(extent: Extent, batches: bytes, offset: int) -> Extent | None:
     """Return the part of an extent whose `batches` end at or below `offset`, or None if there is no
     such batch.
     """

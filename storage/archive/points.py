@@ -19,7 +19,7 @@ from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.generated.archive_pb2 import Extent, Location, Manifest, Partition, RestorePoint
 
 _CONCURRENT_READS_MAX: Final = 16
-_OTHER_KEYS_MAX: Final = 10_000
+_UNRELATED_KEYS_LISTED_MAX: Final = 10_000
 """The most unrelated keys that are listed. A wrong URL may name a huge folder that is not an
 archive.
 """
@@ -73,10 +73,10 @@ async def _list_history_ids(store: Store) -> set[str]:
     found, other_count = set(), 0
     async for key, _ in store.list(""):
         if layout.generation_of(key) is None:
-            if (other_count := other_count + 1) > _OTHER_KEYS_MAX:
+            if (other_count := other_count + 1) > _UNRELATED_KEYS_LISTED_MAX:
                 break
         elif "/data/" not in key:
-            found.add(layout.owner_of(key))
+            found.add(layout.cluster_id_of_key(key))
     return found
 
 
@@ -167,7 +167,7 @@ class MissingObjectFinder:
         found = set()
         async with self._listing_lock:
             for location in (location for location in locations if location.size):
-                if (owner_id := layout.owner_of(location.key)) not in self._sizes:
+                if (owner_id := layout.cluster_id_of_key(location.key)) not in self._sizes:
                     listed = self._store.list(f"{owner_id}/data/")
                     self._sizes[owner_id] = {key: size async for key, size in listed}
                 if self._sizes[owner_id].get(location.key, 0) < location.position + location.size:

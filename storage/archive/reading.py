@@ -30,7 +30,7 @@ from storage.segments.search import TimestampAndOffset
 from storage.segments.slices import MemorySlice
 
 READ_AHEAD_EXTENTS_MAX: Final = 6
-_PAGES_SHARE: Final = 16  # pages get 1/16 of the cache
+_PAGES_CACHE_DIVISOR: Final = 16  # pages get 1/16 of the cache
 _BY_END_OFFSET: Final = attrgetter("end_offset")
 _BY_LAST_OFFSET: Final = attrgetter("last_offset")
 
@@ -44,12 +44,12 @@ class _DownloadedExtent:
         self.data = data
         self.positions = batch_positions(data)
 
-    def count_below(self, offset: int) -> int:
+    def count_batches_below(self, offset: int) -> int:
         """Return how many batches have only offsets below `offset`."""
-        count = self.count_starting_below(offset)
+        count = self.count_batches_starting_below(offset)
         return count - 1 if count and self._end_offset(count - 1) > offset else count
 
-    def count_starting_below(self, offset: int) -> int:
+    def count_batches_starting_below(self, offset: int) -> int:
         """Return how many batches begin below `offset`."""
         positions = self.positions
         return bisect_left(positions, offset, hi=len(positions) - 1, key=self._base_offset_at)
@@ -78,7 +78,7 @@ class ArchiveReader:
 
     def __init__(self, store: Store, clock: Clock, cache_bytes: int) -> None:
         self.counts = ReadCounts()
-        pages_bytes = cache_bytes // _PAGES_SHARE
+        pages_bytes = cache_bytes // _PAGES_CACHE_DIVISOR
         self.pages = DownloadCache(store, clock, _parse_page, pages_bytes, self.counts)
         self.extents = DownloadCache(
             store, clock, _DownloadedExtent, cache_bytes - pages_bytes, self.counts
@@ -134,7 +134,9 @@ class ArchivedRecords:
 
     def _batch_range(self, batches: _DownloadedExtent, offset: int) -> tuple[int, int]:
         """Return the numbers [first, end) of the batches from `offset` on."""
-        return batches.count_below(offset), batches.count_starting_below(self._end_offset)
+        return batches.count_batches_below(offset), batches.count_batches_starting_below(
+            self._end_offset
+        )
 
     def _read_ahead(self, offset: int) -> None:
         pages, extents = self._reader.pages, self._reader.extents

@@ -9,9 +9,9 @@ one download. A part passes through these states:
 
 A part's size is charged to the cache from the start of its download. Queued parts receive space in
 the order of their first request. A downloaded part is *fresh*, and cannot be evicted. It becomes
-*spent*, and so evictable, when a reader has finished with it or nobody has used it for `IDLE_MS`.
+*spent*, and so evictable, when a reader has finished with it or nobody has used it for `PART_IDLE_AFTER_MS`.
 Without that rule, many readers would evict each other's parts unread. If a queued part needs the
-space, a part that has been fresh for `FRESH_MS_MAX` also becomes spent, so that slow readers cannot
+space, a part that has been fresh for `EVICTION_PROTECTION_MS_MAX` also becomes spent, so that slow readers cannot
 block all others.
 """
 
@@ -42,11 +42,11 @@ _Key: TypeAlias = tuple[str, int, int]
 
 DOWNLOADS_MAX: Final = 8
 QUEUED_MAX: Final = 1_024
-PARTS_MIN: Final = 3
+CACHED_PARTS_MIN: Final = 3
 """The cache holds this many parts whatever their size, because one search may need them together.
 """
-IDLE_MS: Final = 2_000
-FRESH_MS_MAX: Final = 20_000
+PART_IDLE_AFTER_MS: Final = 2_000
+EVICTION_PROTECTION_MS_MAX: Final = 20_000
 READER_WAIT_MS_MAX: Final = 5_000
 """After this time, readers of a part receive an error. Its download continues."""
 RETRY_MS: Final = 1_000
@@ -68,7 +68,7 @@ class ReadCounts:
     """Downloads that a reader had to start. Downloads of the read-ahead do not count."""
 
 
-class _Part(Generic[T]):
+class _CachedPart(Generic[T]):
     __slots__ = ("begun_ms", "failure", "is_spent", "size", "used_ms", "value", "waiters")
 
     def __init__(self, size: int, now_ms: int) -> None:
@@ -103,9 +103,9 @@ class DownloadCache(Generic[T]):
         self._clock = clock
         self._parse = parse
         self._counts = counts
-        self._parts: dict[_Key, _Part[T]] = {}
-        self._fresh: OrderedDict[_Key, _Part[T]] = OrderedDict()  # least recently used first
-        self._spent: OrderedDict[_Key, _Part[T]] = OrderedDict()
+        self._parts: dict[_Key, _CachedPart[T]] = {}
+        self._fresh: OrderedDict[_Key, _CachedPart[T]] = OrderedDict()  # least recently used first
+        self._spent: OrderedDict[_Key, _CachedPart[T]] = OrderedDict()
         self._spent_bytes = 0
         self._downloading: dict[_Key, int] = {}  # start times, oldest first
         self._queued_count = 0
@@ -175,9 +175,11 @@ class DownloadCache(Generic[T]):
             task.cancel()
 
     def _start(
-        self, location: Location, work: Callable[[Location, _Part[T]], Coroutine[Any, Any, None]]
-    ) -> _Part[T]:
-        part = self._parts[_key_of(location)] = _Part[T](location.size, self._clock.now_ms())
+        self,
+        location: Location,
+        work: Callable[[Location, _CachedPart[T]], Coroutine[Any, Any, None]],
+    ) -> _CachedPart[T]:
+        part = self._parts[_key_of(location)] = _CachedPart[T](location.size, self._clock.now_ms())
         location_copy = Location()  # a reference into a manifest would keep it all in memory
         location_copy.CopyFrom(location)
         task = asyncio.create_task(work(location_copy, part))
@@ -185,13 +187,13 @@ class DownloadCache(Generic[T]):
         task.add_done_callback(self._tasks.discard)
         return part
 
-    async def _queue_and_download(self, location: Location, part: _Part[T]) -> None:
+    async def _queue_and_download(self, location: Location, part: _CachedPart[T]) -> None:
         key = _key_of(location)
         async with self._queue_lock:
             while not self._has_space(part):
                 self._space_freed.clear()
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(IDLE_MS / 4_000):
+                    async with asyncio.timeout(PART_IDLE_AFTER_MS / 4_000):
                         await self._space_freed.wait()
             self._queued_count -= 1
             if (
@@ -202,14 +204,14 @@ class DownloadCache(Generic[T]):
             self._admit(key, part)
         await self._download(location, part)
 
-    def _has_space(self, part: _Part[T]) -> bool:
+    def _has_space(self, part: _CachedPart[T]) -> bool:
         if len(self._downloading) >= DOWNLOADS_MAX:
             return False
         self._mark_idle_parts_spent()
-        since_ms = self._clock.now_ms() - FRESH_MS_MAX
+        since_ms = self._clock.now_ms() - EVICTION_PROTECTION_MS_MAX
         while (
             self.size - self._spent_bytes + part.size > self.bytes_max
-            and len(self._downloading) + len(self._fresh) >= PARTS_MIN
+            and len(self._downloading) + len(self._fresh) >= CACHED_PARTS_MIN
         ):
             overdue_key = next(
                 (key for key, fresh_part in self._fresh.items() if fresh_part.begun_ms < since_ms),
@@ -220,11 +222,11 @@ class DownloadCache(Generic[T]):
             self._mark_spent(overdue_key)
         return True
 
-    def _admit(self, key: _Key, part: _Part[T]) -> None:
+    def _admit(self, key: _Key, part: _CachedPart[T]) -> None:
         self._downloading[key] = self._clock.now_ms()
         self.size += part.size
         while self.size > self.bytes_max and self._spent:
-            if len(self._downloading) + len(self._fresh) + len(self._spent) <= PARTS_MIN:
+            if len(self._downloading) + len(self._fresh) + len(self._spent) <= CACHED_PARTS_MIN:
                 break
             evicted_key, evicted = self._spent.popitem(last=False)
             del self._parts[evicted_key]
@@ -232,7 +234,7 @@ class DownloadCache(Generic[T]):
             self._spent_bytes -= evicted.size
 
     def _mark_idle_parts_spent(self) -> None:
-        since_ms = self._clock.now_ms() - IDLE_MS
+        since_ms = self._clock.now_ms() - PART_IDLE_AFTER_MS
         while self._fresh:
             key, oldest = next(iter(self._fresh.items()))
             if oldest.used_ms >= since_ms:
@@ -246,7 +248,7 @@ class DownloadCache(Generic[T]):
             self._spent_bytes += part.size
             self._space_freed.set()
 
-    async def _download(self, location: Location, part: _Part[T]) -> None:
+    async def _download(self, location: Location, part: _CachedPart[T]) -> None:
         key = _key_of(location)
         try:
             data = await read_location(self._store, location)
@@ -264,7 +266,7 @@ class DownloadCache(Generic[T]):
             self._space_freed.set()
             wake(part.waiters)
 
-    def _fail(self, key: _Key, part: _Part[T], error: ArchiveError) -> None:
+    def _fail(self, key: _Key, part: _CachedPart[T], error: ArchiveError) -> None:
         now_ms = self._clock.now_ms()
         part.failure = str(error)
         self.size -= part.size

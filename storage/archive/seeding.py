@@ -1,6 +1,6 @@
 """Builds the folder of a restored replica from archived batches. Everything here blocks.
 
-A `Seed` is such a log while it is built from *extents*, the archive's ranges of batches. The log is
+A `SeededLogBuilder` is such a log while it is built from *extents*, the archive's ranges of batches. The log is
 written into a temporary folder that is named like a deleted log, so after a crash the next start
 removes the folder. `install` then makes the folder the replica's log, in this order:
 
@@ -58,9 +58,9 @@ from storage.manager.manager import LogManager
 from storage.producers.state import DERIVED_ID_MIN
 from storage.vfs import OpenMode, write_all
 
-SEEDING_ENDING: Final = "-seeding" + names.DELETE_ENDING
+SEEDING_FOLDER_SUFFIX: Final = "-seeding" + names.DELETE_FOLDER_SUFFIX
 _PRODUCER_ID_POSITION: Final = 43
-_DERIVED_BIT: Final = DERIVED_ID_MIN >> 56
+_DERIVED_PRODUCER_ID_BIT: Final = DERIVED_ID_MIN >> 56
 """The bit that marks a derived id, in the first byte of a producer id."""
 # Base offset, length, magic, CRC, last offset delta, producer id.
 _RENUMBERING_FIELDS: Final = Struct(">qi4xbI2xi16xq")
@@ -68,7 +68,7 @@ _CRC: Final = Struct(">I")
 _BAD_BATCH_ERRORS: Final = (ErrorCode.CORRUPT_MESSAGE, ErrorCode.OFFSET_OUT_OF_RANGE)
 
 
-class Seed:
+class SeededLogBuilder:
     """One replica's log while it is built. One thread at a time uses it.
 
     Methods raise OSError or KAFKA_STORAGE_ERROR if the disk fails or is full. End with `discard`.
@@ -81,7 +81,9 @@ class Seed:
         self._clock = clock
         self._topic, self._index, self._topic_id = topic, index, topic_id
         self._directory = logs.opener.choose_directory(topic, index)
-        name = names.retired_name(topic, index, random_uuid(random.SystemRandom()), SEEDING_ENDING)
+        name = names.retired_name(
+            topic, index, random_uuid(random.SystemRandom()), SEEDING_FOLDER_SUFFIX
+        )
         self._folder = os.path.join(self._directory.path, name)
         self._checkpoints = Checkpoints(MemoryStore())
         self._log: Log
@@ -171,9 +173,9 @@ class Seed:
             marker = end_transaction_batch(
                 producer_id, producer_epoch, 0, is_commit=False, timestamp_ms=timestamp_ms
             )
-            self.append_new(marker, leader_epoch)
+            self.append_unarchived_batch(marker, leader_epoch)
 
-    def append_new(self, batch: bytearray, leader_epoch: int) -> None:
+    def append_unarchived_batch(self, batch: bytearray, leader_epoch: int) -> None:
         """Append a batch that the archive does not have."""
         log = self._log
         leader_epoch = max(leader_epoch, log.last_epoch or 0)
@@ -224,7 +226,7 @@ def with_derived_producer_ids(data: bytes, from_offset: int) -> bytearray:
         if base_offset < offset or last_delta < 0:
             raise DecodeError(f"the batch at offset {base_offset} is out of order")
         if 0 <= producer_id < DERIVED_ID_MIN:
-            batches[position + _PRODUCER_ID_POSITION] |= _DERIVED_BIT
+            batches[position + _PRODUCER_ID_POSITION] |= _DERIVED_PRODUCER_ID_BIT
             _CRC.pack_into(batches, position + CRC_POSITION, crc32c(covered))
         position, offset = end, base_offset + last_delta + 1
     if position < size:

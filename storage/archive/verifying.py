@@ -207,7 +207,7 @@ class _ClusterCheck:
         self.points: list[RestorePoint] = []
         self._store = store
         self._cluster_id = cluster_id
-        self._tally = tally
+        self._progress = tally
         self._head_faults: list[Fault] = []
         self._previous_manifest = Manifest()
         self._findings: dict[_ExtentIdentity, list[_Finding]] = {}
@@ -238,7 +238,7 @@ class _ClusterCheck:
                 manifest = await self._read_manifest(restore_point)
             except DamagedObject:
                 continue
-            self._tally.total += sum(
+            self._progress.total += sum(
                 weight for *_, weight in _new_entries_with_sizes(manifest, before)
             )
             before = manifest
@@ -293,7 +293,7 @@ class _ClusterCheck:
 
     async def _check_point(self, point_index: int) -> None:
         key = self.points[point_index].manifest_key
-        self._tally.keys.add(key)
+        self._progress.keys.add(key)
         try:
             manifest = await self._read_manifest(self.points[point_index])
         except DamagedObject as error:
@@ -301,7 +301,7 @@ class _ClusterCheck:
             return
         settings = manifest.cluster_settings
         if manifest.HasField("cluster_settings"):
-            self._tally.keys.add(settings.key)
+            self._progress.keys.add(settings.key)
             try:
                 await read_location(self._store, settings)
             except DamagedObject as error:
@@ -330,7 +330,7 @@ class _ClusterCheck:
             for name, partition, entry, weight in entries:
                 found = await self._check_extent(name, partition.start_offset, entry)
                 self._findings[_extent_identity(entry)] = found
-                self._tally.advance(weight)
+                self._progress.advance(weight)
 
         readers = [asyncio.create_task(read()) for _ in range(_CONCURRENT_READS_MAX)]
         try:
@@ -345,8 +345,8 @@ class _ClusterCheck:
         if (known := self._findings.get(_extent_identity(extent))) is not None:
             return known
         key = extent.location.key
-        self._tally.keys.add(key)
-        self._tally.size += extent.location.size
+        self._progress.keys.add(key)
+        self._progress.size += extent.location.size
         try:
             if not extent.is_page:
                 fault = _batch_fault(extent, await read_location(self._store, extent.location))

@@ -65,7 +65,7 @@ _PARTITION = Struct(">I")
 _OFFSET = Struct(">Q")
 _INT64 = Struct(">q")
 _LOG_CHECKPOINT = Struct(">qqq")
-_EPOCH = Struct(">iq")
+_EPOCH_ENTRY_STRUCT = Struct(">iq")
 _CRC = Struct(">I")
 
 
@@ -102,16 +102,19 @@ class LogCheckpoint:
 
     def encode(self) -> bytes:
         parts = [_LOG_CHECKPOINT.pack(self.recovery_point, self.index_point, self.log_start_offset)]
-        parts.extend(_EPOCH.pack(*entry) for entry in self.epochs)
+        parts.extend(_EPOCH_ENTRY_STRUCT.pack(*entry) for entry in self.epochs)
         return b"".join(parts)
 
     @classmethod
     def decode(cls, data: bytes) -> LogCheckpoint:
         """Decode what `encode` returned. Raises DecodeError if `data` is anything else."""
-        if len(data) < _LOG_CHECKPOINT.size or (len(data) - _LOG_CHECKPOINT.size) % _EPOCH.size:
+        if (
+            len(data) < _LOG_CHECKPOINT.size
+            or (len(data) - _LOG_CHECKPOINT.size) % _EPOCH_ENTRY_STRUCT.size
+        ):
             raise DecodeError(f"a log checkpoint of {len(data)} bytes")
         recovery_point, index_point, log_start_offset = _LOG_CHECKPOINT.unpack_from(data)
-        epochs = tuple(_EPOCH.iter_unpack(data[_LOG_CHECKPOINT.size :]))
+        epochs = tuple(_EPOCH_ENTRY_STRUCT.iter_unpack(data[_LOG_CHECKPOINT.size :]))
         for (leader_epoch, start_offset), (next_epoch, next_offset) in pairwise(epochs):
             if leader_epoch >= next_epoch or start_offset >= next_offset:
                 raise DecodeError("the leader epochs of a log checkpoint do not grow")
@@ -204,24 +207,24 @@ class Checkpoints:
             for name in self._read_prefix(kind + directory_id):
                 self._set(name, None)
 
-    def running_epoch(self, directory_id: Uuid) -> int | None:
+    def last_used_broker_epoch(self, directory_id: Uuid) -> int | None:
         """Return the broker epoch with which a directory was last used.
 
         If the directory's mark has a lower epoch, the mark is an older copy.
         """
         return self._read_int64(b"r" + directory_id)
 
-    def note_running_epoch(self, directory_id: Uuid, broker_epoch: int) -> None:
+    def note_last_used_broker_epoch(self, directory_id: Uuid, broker_epoch: int) -> None:
         self._set(b"r" + directory_id, _INT64.pack(broker_epoch))
 
-    def stop_epoch(self, directory_id: Uuid) -> int | None:
+    def clean_stop_broker_epoch(self, directory_id: Uuid) -> int | None:
         """Return the broker epoch of a directory's last clean stop.
 
         If the directory's mark has another epoch, these checkpoints are an older copy.
         """
         return self._read_int64(b"s" + directory_id)
 
-    def note_stop_epoch(self, directory_id: Uuid, broker_epoch: int) -> None:
+    def note_clean_stop_broker_epoch(self, directory_id: Uuid, broker_epoch: int) -> None:
         self._set(b"s" + directory_id, _INT64.pack(broker_epoch))
 
     def stop_timestamp_ms(self, directory_id: Uuid) -> int | None:

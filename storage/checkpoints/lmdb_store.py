@@ -60,8 +60,8 @@ _CORRUPTION_ERRORS = (
 # this prefix.
 _KEY_PREFIX_BYTES = 37
 _DATA_FILE = "data.mdb"
-_SEAL_KEY = b"s"
-_SEAL = Struct(">QI")
+_INTEGRITY_RECORD_KEY = b"s"
+_INTEGRITY_RECORD_STRUCT = Struct(">QI")
 _LMDB_FORMAT = 1
 """The version of LMDB's own file format, in the library's releases 0.9."""
 _LMDB_MAGIC = 0xBEEFC0DE
@@ -88,7 +88,7 @@ class LmdbStore:
         self._entries_by_prefix: dict[bytes, dict[bytes, bytes]] = {}
         with self._environment.begin() as transaction:
             self._update_memory_copy(
-                entry for entry in transaction.cursor() if entry[0] != _SEAL_KEY
+                entry for entry in transaction.cursor() if entry[0] != _INTEGRITY_RECORD_KEY
             )
         self._failure: OSError | None = None
         self._was_disk_full = False  # whether a full disk has refused the last commit
@@ -139,7 +139,10 @@ class LmdbStore:
                             transaction.delete(key)
                         else:
                             transaction.put(key, value)
-                    transaction.put(_SEAL_KEY, _SEAL.pack(transaction.id(), checksum))
+                    transaction.put(
+                        _INTEGRITY_RECORD_KEY,
+                        _INTEGRITY_RECORD_STRUCT.pack(transaction.id(), checksum),
+                    )
                 self._checksum, self._was_disk_full = checksum, False
                 self._update_memory_copy(changes.items())
                 return
@@ -238,7 +241,9 @@ def _write_file(path: str, entries: list[tuple[bytes, bytes]]) -> int:
             for key, value in entries:
                 transaction.put(key, value)
                 checksum ^= _checksum(key, value)
-            transaction.put(_SEAL_KEY, _SEAL.pack(transaction.id(), checksum))
+            transaction.put(
+                _INTEGRITY_RECORD_KEY, _INTEGRITY_RECORD_STRUCT.pack(transaction.id(), checksum)
+            )
     except lmdb.Error as error:
         with contextlib.suppress(OSError):
             os.unlink(path)
@@ -322,13 +327,13 @@ def _verify(environment: Any) -> int:
     with environment.begin() as transaction:
         for key, value in transaction.cursor():
             count += 1
-            if key != _SEAL_KEY:
+            if key != _INTEGRITY_RECORD_KEY:
                 checksum ^= _checksum(key, value)
         if count != environment.stat()["entries"]:
             raise lmdb.CorruptedError("entries are missing")
-        seal = transaction.get(_SEAL_KEY, b"")
-        if len(seal) == _SEAL.size:
-            transaction_id, sealed = _SEAL.unpack(seal)
+        seal = transaction.get(_INTEGRITY_RECORD_KEY, b"")
+        if len(seal) == _INTEGRITY_RECORD_STRUCT.size:
+            transaction_id, sealed = _INTEGRITY_RECORD_STRUCT.unpack(seal)
             if transaction_id == transaction.id() and sealed != checksum:
                 raise lmdb.CorruptedError("its checksum is wrong")
     return checksum

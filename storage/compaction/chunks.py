@@ -31,7 +31,7 @@ from ottla.record.batch import (
     read_header,
 )
 from storage import names
-from storage.compaction.job import CompactionJob, Source
+from storage.compaction.job import CompactionJob, SourceSegment
 from storage.segments.checked_batches import BatchWalker, Damage, epoch_span, fits_epochs
 from storage.segments.checksums import RunningChecksums, has_lost_blocks, load_blocks
 from storage.segments.entries import DIGEST_FIELDS, DIGEST_MASK
@@ -79,7 +79,7 @@ class ChunkReader:
         self._vfs = vfs
         self._job = job
         self.source = job.sources[0]
-        self._boundaries: dict[Source, list[_Boundary]] = {}
+        self._boundaries: dict[SourceSegment, list[_Boundary]] = {}
         self._boundary_count = 0
         self._digests = {source: source.digest for source in job.sources}
         """The expected digest (checksum) of each source.
@@ -88,7 +88,7 @@ class ChunkReader:
         reading must find the same one.
         """
 
-    def read(self, sources: Iterable[Source]) -> Iterator[Chunk]:
+    def read(self, sources: Iterable[SourceSegment]) -> Iterator[Chunk]:
         """Yield the chunks of the sources.
 
         Raises DecodeError if a batch contradicts its CRC, its neighbours or the epochs.

@@ -36,12 +36,19 @@ from storage.compaction.filter import (
     control_type_of,
     standard_marker_type,
 )
-from storage.compaction.job import CleanedSegment, CompactionJob, Damaged, Finished, Outcome, Source
+from storage.compaction.job import (
+    CleanedSegment,
+    CompactionJob,
+    Damaged,
+    Finished,
+    Outcome,
+    SourceSegment,
+)
 from storage.compaction.key_scan import KeyScan
 from storage.compaction.latest_offsets import (
     KeyMap,
     LatestOffsets,
-    RecordMark,
+    OffsetWithTombstoneBit,
     SortedKeys,
     record_mark,
 )
@@ -56,7 +63,7 @@ from storage.segments.segment import BatchExpectations, Segment
 from storage.segments.transaction_index import AbortedTransaction
 from storage.vfs import OpenMode, Vfs, VfsFile
 
-_WRITE_BYTES = 1 << 20
+_WRITE_BUFFER_BYTES = 1 << 20
 
 
 def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
@@ -71,7 +78,7 @@ def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
         if known_keys.end_offset <= job.dirty_offset < job.end_offset:
             yield Finished(job.dirty_offset, 0, 0, 0, 0)
             return
-        second_reading = _SecondReading(job, reader, known_keys)
+        second_reading = _FilterPhase(job, reader, known_keys)
         aborted = {transaction.last_offset: transaction for transaction in job.aborted}
         bytes_before = bytes_after = 0
         for group in group_sources(job, known_keys.end_offset):
@@ -96,9 +103,9 @@ def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
         yield Damaged(str(error), source.base_offset, source.next_offset, is_foreign)
 
 
-def group_sources(job: CompactionJob, end_offset: int) -> list[list[Source]]:
+def group_sources(job: CompactionJob, end_offset: int) -> list[list[SourceSegment]]:
     """Group the sources that begin below `end_offset`, so that each group fits into one segment."""
-    grouped: list[list[Source]] = []
+    grouped: list[list[SourceSegment]] = []
     size = index_size = 0
     for source in job.sources:
         if source.base_offset >= end_offset:
@@ -118,7 +125,7 @@ def group_sources(job: CompactionJob, end_offset: int) -> list[list[Source]]:
     return grouped
 
 
-class _KnownKeys(NamedTuple):
+class _CollectedKeys(NamedTuple):
     """The result of the first reading: all keys of the offsets [`first_offset`, `end_offset`)."""
 
     keys: LatestOffsets
@@ -127,7 +134,7 @@ class _KnownKeys(NamedTuple):
     unreadable: UnreadableBatches
 
 
-def _find_latest_offsets(vfs: Vfs, job: CompactionJob, reader: ChunkReader) -> _KnownKeys:
+def _find_latest_offsets(vfs: Vfs, job: CompactionJob, reader: ChunkReader) -> _CollectedKeys:
     """Collect the keys of the dirty part.
 
     If neither the memory nor the disk has room for all keys, the pass covers only the first ones.
@@ -144,7 +151,7 @@ def _find_latest_offsets(vfs: Vfs, job: CompactionJob, reader: ChunkReader) -> _
 
 def _sort_keys(
     vfs: Vfs, job: CompactionJob, reader: ChunkReader, keys_end: int
-) -> _KnownKeys | None:
+) -> _CollectedKeys | None:
     """Sort the keys on the disk.
 
     `keys_end` is the offset at which the dictionary in memory became full. Returns None if the disk
@@ -164,7 +171,7 @@ def _sort_keys(
 
 def _collect_keys(
     job: CompactionJob, reader: ChunkReader, keys: LatestOffsets, first_offset: int
-) -> _KnownKeys:
+) -> _CollectedKeys:
     """Fill `keys`. If `keys` becomes full, it may also contain some keys of the next batch."""
     transactions = TransactionFilter(job.aborted, first_offset)
     scan = KeyScan(transactions, _marker_type_of, first_offset, job.end_offset)
@@ -178,15 +185,17 @@ def _collect_keys(
             continue
         for chunk_keys, marks in scan.keys_in(chunk.data):
             if (count := keys.put(chunk_keys, marks)) < len(chunk_keys):
-                end_offset = max(first_offset, _header_at_mark(chunk, marks[count]).base_offset)
-                return _KnownKeys(keys, first_offset, end_offset, scan.unreadable)
+                end_offset = max(
+                    first_offset, _header_of_batch_containing(chunk, marks[count]).base_offset
+                )
+                return _CollectedKeys(keys, first_offset, end_offset, scan.unreadable)
         if scan.next_offset < chunk.next_offset:
             end_offset = max(scan.next_offset, job.end_offset)
-            return _KnownKeys(keys, first_offset, end_offset, scan.unreadable)
-    return _KnownKeys(keys, first_offset, scan.next_offset, scan.unreadable)
+            return _CollectedKeys(keys, first_offset, end_offset, scan.unreadable)
+    return _CollectedKeys(keys, first_offset, scan.next_offset, scan.unreadable)
 
 
-def _header_at_mark(chunk: Chunk, mark: RecordMark) -> BatchHeader:
+def _header_of_batch_containing(chunk: Chunk, mark: OffsetWithTombstoneBit) -> BatchHeader:
     return next(
         header for _, header in iter_headers(chunk.data) if record_mark(header.next_offset) > mark
     )
@@ -207,7 +216,7 @@ def _marker_type_of(batch: bytes, header: BatchHeader) -> ControlRecordType | No
     return marker.control_type if marker else None
 
 
-class _SecondReading:
+class _FilterPhase:
     """The second reading of a pass: filters each group of source segments, in offset order.
 
     For the offsets that the first reading covered, the latest record of each key is already known.
@@ -215,7 +224,7 @@ class _SecondReading:
     later record replaces them.
     """
 
-    def __init__(self, job: CompactionJob, reader: ChunkReader, known: _KnownKeys) -> None:
+    def __init__(self, job: CompactionJob, reader: ChunkReader, known: _CollectedKeys) -> None:
         base_offset = job.sources[0].base_offset
         self.batches = BatchFilter(
             known.end_offset,
@@ -235,23 +244,23 @@ class _SecondReading:
         self._has_known_marks = False
         self._only_epoch = job.epochs[0][0] if len(job.epochs) == 1 else None
 
-    def retained_runs(self, group: Sequence[Source]) -> Iterator[Buffer]:
+    def retained_runs(self, group: Sequence[SourceSegment]) -> Iterator[Buffer]:
         """Yield the retained parts of the source segments, as runs of whole batches."""
         self._runs.begin_segment(group[-1].next_offset, self._only_epoch)
         for chunk in self._reader.read(group):
-            self._find_marks(chunk)
+            self._find_latest_record_marks(chunk)
             may_be_unreadable = self._known.unreadable.may_overlap(
                 chunk.base_offset, chunk.next_offset
             )
             yield from self._runs.apply(chunk, may_be_unreadable=may_be_unreadable)
 
-    def _find_marks(self, chunk: Chunk) -> None:
+    def _find_latest_record_marks(self, chunk: Chunk) -> None:
         keys = self._known.keys
         if chunk.base_offset < self._known.first_offset:
             assert isinstance(keys, KeyMap)  # SortedKeys always covers the log from its start
             latest = array("Q")
             for chunk_keys, marks in self._scan.keys_in(chunk.data):
-                latest.extend(keys.latest_among(chunk_keys, marks))
+                latest.extend(keys.marks_not_superseded(chunk_keys, marks))
             self._runs.use_marks(iter(latest))
         elif not self._has_known_marks:
             first_mark = record_mark(chunk.base_offset)
@@ -262,8 +271,8 @@ class _SecondReading:
 def _clean_group(
     vfs: Vfs,
     job: CompactionJob,
-    group: Sequence[Source],
-    reading: _SecondReading,
+    group: Sequence[SourceSegment],
+    reading: _FilterPhase,
     aborted: Mapping[int, AbortedTransaction],
 ) -> CleanedSegment:
     """Write the remaining records of some sources as one segment, synced with its indexes.
@@ -312,7 +321,7 @@ class _SegmentWriter:
     def write(self, run: Buffer) -> None:
         self._pending.append(run)
         self._pending_bytes += len(run)
-        if self._pending_bytes >= _WRITE_BYTES:
+        if self._pending_bytes >= _WRITE_BUFFER_BYTES:
             self._write_pending()
 
     def finish(self) -> Segment:

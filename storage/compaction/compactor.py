@@ -40,14 +40,14 @@ from storage.compaction.job import (
     Finished,
     LastBatch,
     Outcome,
-    Source,
+    SourceSegment,
 )
 from storage.compaction.latest_offsets import MEMORY_BYTES_PER_KEY
 from storage.compaction.plan import (
     CompactionPlan,
     SegmentFacts,
-    offset_for_deletions,
     plan_compaction,
+    target_offset_for_tombstone_removal,
 )
 from storage.compaction.worker_process import WorkerProcess
 from storage.config import NEVER, LogConfig
@@ -79,7 +79,7 @@ _LOOKUPS_MAX = 256
 _VALIDITY_CHECK_SECONDS = 0.5
 _INTERNAL_MEMORY_DIVISOR = 4  # internal topics have a quarter of the memory for keys
 
-RunJob: TypeAlias = Callable[[CompactionJob], AsyncGenerator[Outcome, None]]
+JobRunner: TypeAlias = Callable[[CompactionJob], AsyncGenerator[Outcome, None]]
 """Runs a compaction job, usually in another process. Raises OSError if the job fails."""
 
 
@@ -113,7 +113,7 @@ class Compactor:
         vfs: Vfs,
         clock: Clock,
         *,
-        run_job: RunJob | None = None,
+        run_job: JobRunner | None = None,
         limits: Callable[[Log], DeletionLimits] = lambda _: NO_REPLICA_LIMITS,
         backoff_ms: int = BACKOFF_MS,
         dedupe_buffer_bytes: int = DEDUPE_BUFFER_SIZE,
@@ -194,7 +194,7 @@ class Compactor:
                 urgencies[log] = (plan.overdue, plan.dirty_ratio)
 
         def consider(log: Log) -> None:
-            if not self._is_ready(log) or self._is_clean(log):
+            if not self._is_ready(log) or self._has_nothing_to_compact(log):
                 return
             if self._must_seal(log) or _segments_without_first_timestamp(log):
                 unprepared.append(log)
@@ -235,7 +235,7 @@ class Compactor:
             and log.log_end_offset >= log.deletions.removed.end_offset
         )
 
-    def _is_clean(self, log: Log) -> bool:
+    def _has_nothing_to_compact(self, log: Log) -> bool:
         """Whether the log has nothing to compact.
 
         As a side effect, the request for the limits reports this log's state to the other replicas.
@@ -265,7 +265,7 @@ class Compactor:
         )
         return min(offset for offset in offsets if offset is not None)
 
-    def _limits_of(self, log: Log) -> DeletionLimits:
+    def _limits_for_pass(self, log: Log) -> DeletionLimits:
         """Return the limits for a pass, lowered so that it removes only deletions below the clean
         offset.
 
@@ -275,8 +275,8 @@ class Compactor:
         limits = self._limits(log)
         end_offset = 0 if self._logs.hold(log).is_suspended else log.rewrites.clean_offset
         return limits._replace(
-            agreed_offset=min(limits.agreed_offset, end_offset),
-            overdue_offset=min(limits.overdue_offset, end_offset),
+            removable_below_offset=min(limits.removable_below_offset, end_offset),
+            removable_if_overdue_offset=min(limits.removable_if_overdue_offset, end_offset),
         )
 
     def _plan(self, log: Log) -> CompactionPlan | None:
@@ -289,9 +289,9 @@ class Compactor:
             clean_offset=log.rewrites.clean_offset,
             last_stable_offset=self._stable_offset(log),
             timestamp_ms=timestamp_ms,
-            needed_offset=offset_for_deletions(
+            needed_offset=target_offset_for_tombstone_removal(
                 log.deletions.pending,
-                self._limits_of(log),
+                self._limits_for_pass(log),
                 clean_offset=log.rewrites.clean_offset,
                 timestamp_ms=timestamp_ms,
             ),
@@ -418,7 +418,7 @@ class Compactor:
             segment_index_bytes=config.segment_index_bytes,
             index_interval_bytes=config.index_interval_bytes,
             keys_max=max(1, keys_bytes // MEMORY_BYTES_PER_KEY),
-            limits=self._limits_of(log),
+            limits=self._limits_for_pass(log),
             end_offset=plan.end_offset,
             epochs=tuple(log.epochs.entries),
             sort_bytes_max=max(0, free_space.free - free_space.reserve) // 4,
@@ -531,7 +531,7 @@ def _segment_facts(log: Log, segment: Segment) -> SegmentFacts:
     content = segment.content
     digest, has_blocks = (content.digest, content.has_blocks) if content else (None, False)
     return SegmentFacts(
-        Source(segment.base_offset, segment.next_offset, segment.size, digest, has_blocks),
+        SourceSegment(segment.base_offset, segment.next_offset, segment.size, digest, has_blocks),
         segment.sealed and not segment.dirty and segment.next_offset <= log.recovery_point,
         age_start_ms(log, segment, segment.first_timestamp),
         age_start_ms(log, segment, segment.max_timestamp),

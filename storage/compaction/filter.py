@@ -260,8 +260,8 @@ class BatchFilter:
 
     def _replicas_allow_removal(self, header: BatchHeader, horizon_ms: int) -> bool:
         limits = self._limits
-        return header.next_offset <= limits.agreed_offset or (
-            header.next_offset <= limits.overdue_offset
+        return header.next_offset <= limits.removable_below_offset or (
+            header.next_offset <= limits.removable_if_overdue_offset
             and self._timestamp_ms - horizon_ms >= limits.wait_ms_max
         )
 

@@ -15,7 +15,7 @@ from storage.segments.transaction_index import AbortedTransaction
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class SourceSegment:
     """A sealed, synced segment. `next_offset` is exclusive; the next segment begins there."""
 
     base_offset: int
@@ -50,7 +50,7 @@ class CompactionJob:
     """
 
     folder: str
-    sources: tuple[Source, ...]
+    sources: tuple[SourceSegment, ...]
     dirty_offset: int
     producers: Mapping[int, LastBatch]
     aborted: tuple[AbortedTransaction, ...]
@@ -78,7 +78,7 @@ class CompactionJob:
         """Decode what `encode` returned. Raises DecodeError if `text` is anything else."""
         try:
             fields = json.loads(text)
-            fields["sources"] = tuple(Source(**source) for source in fields["sources"])
+            fields["sources"] = tuple(SourceSegment(**source) for source in fields["sources"])
             fields["aborted"] = tuple(
                 AbortedTransaction(**transaction) for transaction in fields["aborted"]
             )

@@ -27,11 +27,11 @@ from ottla.record.batch import (
 )
 from ottla.record.control import ControlRecordType
 from storage.compaction.filter import TransactionFilter, decompress_records, read_record_spans
-from storage.compaction.latest_offsets import RecordMark, record_mark
+from storage.compaction.latest_offsets import OffsetWithTombstoneBit, record_mark
 from storage.compaction.unreadable import UnreadableBatches
 
 # base offset, length, attributes, last offset delta, producer id, record count
-_FIELDS: Final = Struct(">qi9xhi16xq6xi")
+_BATCH_HEADER_FIELDS: Final = Struct(">qi9xhi16xq6xi")
 _SLOW_PATH_BITS: Final = COMPRESSION_MASK | TRANSACTIONAL_BIT | CONTROL_BIT
 _DECOMPRESSED_BYTES_MAX: Final = 256 << 10  # for the batches whose keys are yielded together
 _NULL_LENGTH: Final = 1  # the varint -1
@@ -66,11 +66,15 @@ class KeyScan:
         """The offset after the last batch that was scanned."""
         self.unreadable = UnreadableBatches()
 
-    def keys_in(self, chunk: bytes) -> Iterator[tuple[list[bytes], list[RecordMark]]]:
+    def keys_in(self, chunk: bytes) -> Iterator[tuple[list[bytes], list[OffsetWithTombstoneBit]]]:
         """Yield keys and the marks of their records. Errors of `control_type_of` propagate."""
-        unpack, first_offset, end_offset = _FIELDS.unpack_from, self._first_offset, self._end_offset
+        unpack, first_offset, end_offset = (
+            _BATCH_HEADER_FIELDS.unpack_from,
+            self._first_offset,
+            self._end_offset,
+        )
         keys: list[bytes] = []
-        marks: list[RecordMark] = []
+        marks: list[OffsetWithTombstoneBit] = []
         end = decompressed_bytes = 0
         chunk_size, last_offset = len(chunk), self.next_offset - 1
         while end < chunk_size:
@@ -174,7 +178,9 @@ class KeyScan:
         header = read_header(batch)
         self._transactions.is_marker_obsolete(header, self._control_type_of(batch, header))
 
-    def _add_keys_slow_path(self, batch: bytes, keys: list[bytes], marks: list[RecordMark]) -> None:
+    def _add_keys_slow_path(
+        self, batch: bytes, keys: list[bytes], marks: list[OffsetWithTombstoneBit]
+    ) -> None:
         header = read_header(batch)
         _, spans = read_record_spans(batch, header)
         if header.record_count and not spans:

@@ -30,16 +30,16 @@ dictionary grows. Sorting the marks afterwards needs less than the dictionary ha
 """
 _LONG_KEY_SIZE = 31  # the longest bytes object that fits into 64 bytes of memory
 _HASH_SIZE = 16
-_MARK_SIZE = 8
-_ENTRY_SIZE = _HASH_SIZE + _MARK_SIZE
+_RECORD_MARK_BYTES = 8
+_ENTRY_SIZE = _HASH_SIZE + _RECORD_MARK_BYTES
 _BLOCK_ENTRIES = 64
 _RUN_BYTES = 3 << 10  # the memory of one run during a merge: a block, and its iterator
-_RUNS_MIN = 16
+_SORT_RUNS_MIN = 16
 
-RecordMark: TypeAlias = int
+OffsetWithTombstoneBit: TypeAlias = int
 
 
-def record_mark(offset: int, *, is_tombstone: bool = False) -> RecordMark:
+def record_mark(offset: int, *, is_tombstone: bool = False) -> OffsetWithTombstoneBit:
     """Encode a record as one integer that sorts like its offset and has a bit for tombstones."""
     return offset * 2 + is_tombstone
 
@@ -47,14 +47,14 @@ def record_mark(offset: int, *, is_tombstone: bool = False) -> RecordMark:
 class LatestOffsets(Protocol):
     """Finds the last record of each key. It receives the keys of a pass in offset order."""
 
-    def put(self, keys: Sequence[bytes], marks: Sequence[RecordMark]) -> int:
+    def put(self, keys: Sequence[bytes], marks: Sequence[OffsetWithTombstoneBit]) -> int:
         """Store each mark as the latest of its key, in order.
 
         Returns how many of the keys were stored before the space ran out.
         """
         ...
 
-    def latest_marks(self) -> Iterator[RecordMark]:
+    def latest_marks(self) -> Iterator[OffsetWithTombstoneBit]:
         """Return the last mark of each key, ascending. Call this once, after the last `put`."""
         ...
 
@@ -65,10 +65,10 @@ class KeyMap:
     __slots__ = ("_keys_max", "_marks")
 
     def __init__(self, keys_max: int) -> None:
-        self._marks: dict[bytes, RecordMark] = {}
+        self._marks: dict[bytes, OffsetWithTombstoneBit] = {}
         self._keys_max = keys_max
 
-    def put(self, keys: Sequence[bytes], marks: Sequence[RecordMark]) -> int:
+    def put(self, keys: Sequence[bytes], marks: Sequence[OffsetWithTombstoneBit]) -> int:
         known, entries = self._marks, zip(_hash_long_keys(keys), marks, strict=True)
         if len(known) + len(keys) <= self._keys_max:
             known.update(entries)
@@ -79,10 +79,12 @@ class KeyMap:
             known[key] = mark
         return len(keys)
 
-    def latest_marks(self) -> Iterator[RecordMark]:
+    def latest_marks(self) -> Iterator[OffsetWithTombstoneBit]:
         return iter(sorted(self._marks.values()))
 
-    def latest_among(self, keys: Sequence[bytes], marks: Sequence[RecordMark]) -> list[RecordMark]:
+    def marks_not_superseded(
+        self, keys: Sequence[bytes], marks: Sequence[OffsetWithTombstoneBit]
+    ) -> list[OffsetWithTombstoneBit]:
         """Return the marks of the records whose keys have no later mark in the map."""
         last_mark, entries = self._marks.get, zip(_hash_long_keys(keys), marks, strict=True)
         return [mark for key, mark in entries if last_mark(key, 0) <= mark]
@@ -108,14 +110,14 @@ class SortedKeys:
         self._file = file
         self._keys_max = keys_max
         self._runs_max = min(
-            file_bytes_max // (keys_max * (_ENTRY_SIZE + _MARK_SIZE + 1)),
-            max(_RUNS_MIN, keys_max * MEMORY_BYTES_PER_KEY // 2 // _RUN_BYTES),
+            file_bytes_max // (keys_max * (_ENTRY_SIZE + _RECORD_MARK_BYTES + 1)),
+            max(_SORT_RUNS_MIN, keys_max * MEMORY_BYTES_PER_KEY // 2 // _RUN_BYTES),
         )
         self._marks: dict[bytes, int] = {}
         self._runs: list[Iterator[bytes]] = []
         self._latest_runs: list[Iterator[bytes]] = []
 
-    def put(self, keys: Sequence[bytes], marks: Sequence[RecordMark]) -> int:
+    def put(self, keys: Sequence[bytes], marks: Sequence[OffsetWithTombstoneBit]) -> int:
         count = 0
         while count < len(keys):
             if len(self._marks) >= self._keys_max:
@@ -137,17 +139,17 @@ class SortedKeys:
             if entry[:_HASH_SIZE] != following[:_HASH_SIZE]
         )
         while marks := list(islice(latest, self._keys_max)):
-            self._latest_runs.append(self._write_run(marks, _MARK_SIZE))
+            self._latest_runs.append(self._write_run(marks, _RECORD_MARK_BYTES))
             marks.clear()
 
-    def latest_marks(self) -> Iterator[RecordMark]:
+    def latest_marks(self) -> Iterator[OffsetWithTombstoneBit]:
         return map(int.from_bytes, heapq.merge(*self._latest_runs))
 
     def _write_keys(self) -> None:
         entries = []
         while self._marks:  # one by one, so that no key is in memory twice
             digest, mark = self._marks.popitem()
-            entries.append(digest + mark.to_bytes(_MARK_SIZE))
+            entries.append(digest + mark.to_bytes(_RECORD_MARK_BYTES))
         self._marks = {}
         self._runs.append(self._write_run(entries, _ENTRY_SIZE))
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from storage.compaction.job import Source
+from storage.compaction.job import SourceSegment
 from storage.config import NEVER, LogConfig
 from storage.manifest.deletions import DeletionLimits, PendingDeletions
 
@@ -24,7 +24,7 @@ class SegmentFacts:
     segment. `last_timestamp_ms` is the timestamp of the newest record.
     """
 
-    source: Source
+    source: SourceSegment
     settled: bool
     first_timestamp_ms: int | None
     last_timestamp_ms: int | None
@@ -37,7 +37,7 @@ class CompactionPlan:
     `dirty_ratio` is the share of bytes that no pass has read yet.
     """
 
-    sources: tuple[Source, ...]
+    sources: tuple[SourceSegment, ...]
     dirty_offset: int
     dirty_ratio: float
     overdue: bool
@@ -60,11 +60,11 @@ def plan_compaction(
     younger than `min.compaction.lag.ms`. A record older than `max.compaction.lag.ms` makes the log
     due whatever its dirty ratio is.
 
-    `needed_offset` is the result of `offset_for_deletions`. If it is not 0, it also makes the log
+    `needed_offset` is the result of `target_offset_for_tombstone_removal`. If it is not 0, it also makes the log
     due. Such a pass reads no keys beyond that offset. Otherwise it would find new tombstones there,
     and the replicas would demand passes of each other without end.
     """
-    sources: list[Source] = []
+    sources: list[SourceSegment] = []
     clean_bytes = dirty_bytes = 0
     overdue = False
     for segment in segments[:-1]:
@@ -94,7 +94,7 @@ def plan_compaction(
     return None
 
 
-def offset_for_deletions(
+def target_offset_for_tombstone_removal(
     pending: PendingDeletions, limits: DeletionLimits, *, clean_offset: int, timestamp_ms: int
 ) -> int:
     """Return the offset that a pass must reach so that this or another replica can remove
@@ -104,9 +104,11 @@ def offset_for_deletions(
     """
     if limits.wanted_offset > clean_offset:
         return limits.wanted_offset
-    is_agreed = 0 < min(pending.due_offset(timestamp_ms), clean_offset) <= limits.agreed_offset
+    is_agreed = (
+        0 < min(pending.due_offset(timestamp_ms), clean_offset) <= limits.removable_below_offset
+    )
     is_overdue = (
-        0 < min(pending.end_offset, clean_offset) <= limits.overdue_offset
+        0 < min(pending.end_offset, clean_offset) <= limits.removable_if_overdue_offset
         and timestamp_ms - pending.first_horizon_ms >= limits.wait_ms_max
     )
     return clean_offset if is_agreed or is_overdue else 0

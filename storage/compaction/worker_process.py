@@ -13,7 +13,7 @@ from ottla.core.errors import DecodeError
 from ottla.core.system.child_process import inherited_descriptors, python_command
 from storage.compaction.job import CleanedSegment, CompactionJob, Outcome, decode_outcome
 
-_START_WORKER: Final = (
+_WORKER_START_CODE: Final = (
     "import runpy; runpy.run_module('storage.compaction.worker', run_name='__main__')"
 )
 _LINE_BYTES_MAX: Final = 1 << 16
@@ -45,7 +45,7 @@ class WorkerProcess:
         encoded = await asyncio.to_thread(job.encode)
         process, self._idle_process = self._idle_process, None
         if process is None or process.returncode is not None:
-            command = python_command(_START_WORKER, str(os.getpid()))
+            command = python_command(_WORKER_START_CODE, str(os.getpid()))
             process = await asyncio.create_subprocess_exec(
                 *command,
                 stdin=PIPE,

@@ -56,7 +56,11 @@ def read_matching_blocks(
     """
     start = blocks.floor_offset(offset)
     first_end = blocks.ceiling(start.position + 1)
-    if first_end is None or first_end.position > batches.size or start.position < blocks.lost_bytes:
+    if (
+        first_end is None
+        or first_end.position > batches.size
+        or start.position < blocks.bytes_without_boundaries
+    ):
         return None
     end = max(first_end, blocks.floor(min(start.position + size, batches.size)))
     data = batches.read(start.position, end.position - start.position)

@@ -39,7 +39,7 @@ from storage.damage.block_check import (
     indexes_agree,
     read_matching_blocks,
 )
-from storage.damage.log_damage import DamagedLog, DamageWork, close_surplus_files
+from storage.damage.log_damage import DamagedLog, DamageJobs, close_surplus_files
 from storage.lookups import run_lookup
 from storage.producers.markers import is_abort
 from storage.producers.replayer import marker_at
@@ -56,7 +56,7 @@ from storage.vfs import VfsFile
 
 logger = logging.getLogger(__name__)
 
-Reopen: TypeAlias = Callable[[VfsFile], VfsFile]
+FileReopener: TypeAlias = Callable[[VfsFile], VfsFile]
 
 _PIECE_BYTES: Final = 8 << 20
 
@@ -144,11 +144,11 @@ def _read_and_compare(
     segment: Segment, batches: BatchWalker, written: _ExpectedContent, offset: int, end_offset: int
 ) -> _PieceResult:
     piece = _walk_piece(segment, batches, offset, end_offset, _PIECE_BYTES)
-    _compare_walk(segment, batches, written, offset, piece)
+    _compare_with_written_batches(segment, batches, written, offset, piece)
     return piece
 
 
-def _compare_walk(
+def _compare_with_written_batches(
     segment: Segment,
     batches: BatchWalker,
     written: _ExpectedContent,
@@ -244,7 +244,9 @@ def _first_batch_differs(batches: BatchWalker, content: SegmentContent) -> bool:
     return any(isinstance(item, BatchHeader) for _, item in islice(batches.walk(resolves=True), 1))
 
 
-async def examine_look_up(log: DamagedLog, segment: Segment, changes: int, offset: int) -> None:
+async def examine_after_failed_lookup(
+    log: DamagedLog, segment: Segment, changes: int, offset: int
+) -> None:
     """Examine the batches near `offset` after a failed look-up.
 
     If they are intact, the indexes have misled the look-up, and are rebuilt.
@@ -276,7 +278,7 @@ async def check_piece(
     log: DamagedLog,
     offset: int,
     bytes_max: int,
-    reopen: Reopen | None = None,
+    reopen: FileReopener | None = None,
     in_thread: Callable[[Callable[[], Any]], Awaitable[Any]] = asyncio.to_thread,
 ) -> tuple[int, int]:
     """Check about `bytes_max` of one segment from `offset` on, and their index entries.
@@ -435,7 +437,7 @@ async def _restore_offsets(log: DamagedLog, segment: Segment, piece: _PieceResul
 
 
 async def _check_checksum_file(
-    log: DamagedLog, segment: Segment, blocks: BlockChecksums, reopen: Reopen
+    log: DamagedLog, segment: Segment, blocks: BlockChecksums, reopen: FileReopener
 ) -> None:
     """Save the segment's checksum file again if it differs from `blocks`.
 
@@ -449,7 +451,7 @@ async def _check_checksum_file(
 
 
 async def _check_transactions(
-    log: DamagedLog, segment: Segment, piece: _PieceResult, reopen: Reopen
+    log: DamagedLog, segment: Segment, piece: _PieceResult, reopen: FileReopener
 ) -> None:
     index, changes = segment.transactions, segment.changes
     is_intact = await log.damage.in_thread(partial(index.is_file_intact, reopen))
@@ -519,7 +521,7 @@ def _check_blocks_or_walk(
     scrubbed: ScrubProgress | None,
     offset: int,
     size: int,
-    reopen: Reopen,
+    reopen: FileReopener,
     *,
     must_walk: bool,
 ) -> _PieceResult:
@@ -541,7 +543,7 @@ def _check_blocks_or_walk(
         # Without block checksums, `_compare_content` checks the whole segment once at its end.
         if blocks is not None and has_lost_blocks(blocks):
             written = written._replace(blocks=None)
-        _compare_walk(segment, batches, written, offset, piece)
+        _compare_with_written_batches(segment, batches, written, offset, piece)
         agree = partial(entries.match_segment_indexes, piece.damage, offset, piece.next_offset)
     try:
         if offset == segment.base_offset:
@@ -624,9 +626,9 @@ class _IndexEntryCollector:
         return all(map(is_damaged, wrong))
 
 
-DAMAGE_WORK: Final = DamageWork(
+DAMAGE_JOBS: Final = DamageJobs(
     examine=examine,
-    examine_look_up=examine_look_up,
+    examine_after_failed_lookup=examine_after_failed_lookup,
     rebuild_indexes=rebuild_indexes,
     rebuild_transactions=replaying.rebuild_transactions,
     rebuild_at_start=replaying.rebuild_at_start,

@@ -65,7 +65,7 @@ RETRY_WAIT_MS: Final = 600_000
 """How long a produced batch that is older than the damage is delayed for a repair. This is twice
 the time for which librdkafka retries by default, and five times that of the Java client.
 """
-CLOCK_LEAD_MS_MAX: Final = 1_000
+FUTURE_TIMESTAMP_MS_MAX: Final = 1_000
 """If a batch's timestamp is further in the future than this, the batch's age is treated as unknown.
 """
 SUSPICIONS_MAX: Final = 64
@@ -99,7 +99,7 @@ class _Reader(Protocol):
     def fail_reading(self, error: OSError) -> NoReturn: ...
 
 
-class _Facts(Protocol):
+class _ManifestUpdater(Protocol):
     def record(self, edit: ManifestEdit, *, is_hint: bool = False) -> None: ...
     def forget_checksums(self, segment: Segment) -> None: ...
 
@@ -146,7 +146,7 @@ class DamagedLog(Protocol):
     @property
     def reader(self) -> _Reader: ...
     @property
-    def facts(self) -> _Facts: ...
+    def facts(self) -> _ManifestUpdater: ...
     @property
     def snapshots(self) -> _Snapshots: ...
     @property
@@ -159,11 +159,11 @@ class DamagedLog(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class DamageWork:
+class DamageJobs:
     """The jobs that `LogDamage` queues. examining.py and replaying.py implement them."""
 
     examine: Callable[[DamagedLog, int, int], _Coroutine]
-    examine_look_up: Callable[[DamagedLog, Segment, int, int], _Coroutine]
+    examine_after_failed_lookup: Callable[[DamagedLog, Segment, int, int], _Coroutine]
     rebuild_indexes: Callable[[DamagedLog, Segment], _Coroutine]
     rebuild_transactions: Callable[[DamagedLog, Segment], _Coroutine]
     rebuild_at_start: Callable[[DamagedLog], _Coroutine]
@@ -174,7 +174,7 @@ class DamageWork:
 class LogDamage:
     """Tracks the damaged ranges of one log, and runs the jobs that examine them."""
 
-    def __init__(self, log: DamagedLog, work: DamageWork, clock: Clock, manifest: Manifest) -> None:
+    def __init__(self, log: DamagedLog, work: DamageJobs, clock: Clock, manifest: Manifest) -> None:
         self.ranges: list[Damage] = []
         """The damaged ranges, in the order of their offsets."""
         self.on_change: Callable[[], object] = lambda: None
@@ -259,7 +259,7 @@ class LogDamage:
         All producers share one timer. It starts when the first batch has to wait, and not when the
         damage is found, because the replicas with an intact copy may have been down until then.
         """
-        latest_ms = client_timestamp_ms(self.clock) + CLOCK_LEAD_MS_MAX
+        latest_ms = client_timestamp_ms(self.clock) + FUTURE_TIMESTAMP_MS_MAX
         if max_timestamp is not None and max_timestamp <= self._unreplayed_timestamp_ms:
             wait_ms = RETRY_WAIT_MS
         elif max_timestamp is None or max_timestamp > latest_ms:
@@ -293,7 +293,11 @@ class LogDamage:
             return
         cause = None
         if not self._is_replay_due:
-            first = next(skipped for skipped in self.unreplayed if skipped.open_offset is not None)
+            first = next(
+                skipped
+                for skipped in self.unreplayed
+                if skipped.oldest_open_transaction_offset is not None
+            )
             cause = self.at(first.end_offset - 1)
         raise self.error(f"the transactions from offset {offset} on depend on a repair", cause)
 
@@ -327,7 +331,11 @@ class LogDamage:
         if (log := self._log) is not None:
             segment = log.segment_at(offset)
             job = partial(
-                self._implementation.examine_look_up, log, segment, segment.changes, offset
+                self._implementation.examine_after_failed_lookup,
+                log,
+                segment,
+                segment.changes,
+                offset,
             )
             self._queue_job(("look-up", segment), job)
 
@@ -392,7 +400,7 @@ class LogDamage:
             )
         self.ranges = ranges
         is_due = self._is_replay_due
-        offsets = [skipped.open_offset for skipped in self.unreplayed]
+        offsets = [skipped.oldest_open_transaction_offset for skipped in self.unreplayed]
         offsets.append(self.replay_offset if is_due and self.unreplayed else None)
         self.aborted_unknown_offset = min(
             (offset for offset in offsets if offset is not None), default=None

@@ -27,7 +27,7 @@ SMALL_LOG_BYTES: Final = 1 << 20
 """In a log above this size, an unchecked transaction index is rebuilt at its first use, and not
 when the log opens.
 """
-MARGIN_BYTES: Final = 64 << 20
+REPLAY_LOOK_BACK_BYTES: Final = 64 << 20
 """The replay for an unchecked transaction index begins this many bytes before the first record to
 which the index refers.
 """
@@ -185,12 +185,12 @@ def replayer_before_segment(log: DamagedLog, segment: Segment) -> Replayer:
     )
     provisional, margin_bytes = log.damage.replay_offset, 0
     for previous in reversed([earlier for earlier in log.segments if earlier.base_offset < offset]):
-        last = previous.transactions.last_checked()
+        last = previous.transactions.last_entry_if_checked()
         if last is not None and (provisional is None or last.last_offset < provisional):
             offset = last.last_stable_offset
             break
         offset = previous.base_offset
         margin_bytes += previous.size if previous.next_offset <= lowest else 0
-        if margin_bytes >= MARGIN_BYTES:
+        if margin_bytes >= REPLAY_LOOK_BACK_BYTES:
             break
     return Replayer(offset, ProducerState(), 0)

@@ -32,7 +32,7 @@ from storage.directories import marks
 from storage.directories.directory import LogDirectory, StopState
 from storage.directories.marks import MarkState
 from storage.directories.startup import open_directories
-from storage.errors import DISK_FULL, is_shortage
+from storage.errors import DISK_FULL, is_resource_shortage
 from storage.vfs import OpenMode, Vfs, VfsLock, commit_freed_space
 
 _log = logging.getLogger(__name__)
@@ -124,7 +124,7 @@ class Directories:
                 directory.fail(error)
             else:
                 directory.running = True
-                self.checkpoints.note_running_epoch(directory.directory_id, broker_epoch)
+                self.checkpoints.note_last_used_broker_epoch(directory.directory_id, broker_epoch)
         self.checkpoints.on_store_failed = self._remove_checkpoints_from_marks
 
     def mark_failed(self) -> None:
@@ -147,7 +147,9 @@ class Directories:
         """
         for directory in self.all:
             if directory.running:
-                self.checkpoints.note_stop_epoch(directory.directory_id, self._broker_epoch)
+                self.checkpoints.note_clean_stop_broker_epoch(
+                    directory.directory_id, self._broker_epoch
+                )
                 self.checkpoints.note_stop_time(directory.directory_id, timestamp_ms)
 
     def mark(self, directory: LogDirectory, state: MarkState) -> None:
@@ -169,7 +171,7 @@ class Directories:
             *self._owner, directory.directory_id, directory.has_manifests, directory.has_blocks
         )
         meta_path = os.path.join(directory.path, names.META_PROPERTIES)
-        mark_path = os.path.join(directory.path, names.STOP_MARK)
+        mark_path = os.path.join(directory.path, names.STOP_MARK_FILE)
         with self._meta_lock:
             is_damaged = marks.repair(self._vfs, meta_path, marks.meta_text(meta))
         damaged = [meta_path] if is_damaged else []
@@ -198,7 +200,7 @@ class Directories:
             try:
                 marks.write_meta(self._vfs, directory.path, meta)
             except OSError as error:
-                if error.errno not in DISK_FULL and not is_shortage(error):
+                if error.errno not in DISK_FULL and not is_resource_shortage(error):
                     directory.fail(error)
             else:
                 directory.has_manifests, directory.has_blocks = True, meta.has_blocks
@@ -388,15 +390,15 @@ def _drop_stale_checkpoints(directories: Sequence[LogDirectory], checkpoints: Ch
             continue
         marked_epoch, running_epoch = (
             directory.last_broker_epoch,
-            checkpoints.running_epoch(directory.directory_id),
+            checkpoints.last_used_broker_epoch(directory.directory_id),
         )
         if marked_epoch is not None and running_epoch is not None and marked_epoch < running_epoch:
             _log.warning(
-                "%s has an older %s: its logs will be scanned", directory.path, names.STOP_MARK
+                "%s has an older %s: its logs will be scanned", directory.path, names.STOP_MARK_FILE
             )
             directory.stop_state = StopState.UNCLEAN
         if directory.has_manifests and directory.stop_state is StopState.CLEAN:
-            stop_epoch = checkpoints.stop_epoch(directory.directory_id)
+            stop_epoch = checkpoints.clean_stop_broker_epoch(directory.directory_id)
             directory.has_older_checkpoints = stop_epoch != directory.last_broker_epoch
         if identity and directory.checkpoints_id in (None, identity):
             continue

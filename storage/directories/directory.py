@@ -161,7 +161,7 @@ class LogDirectory:
     def running(self, running: bool) -> None:
         with self.health_lock:
             self._running = running
-            self._resolve_health()
+            self._update_health()
 
     @property
     def is_stuck(self) -> bool:
@@ -171,7 +171,7 @@ class LogDirectory:
     def is_stuck(self, is_stuck: bool) -> None:
         if is_stuck != self._is_stuck:
             self._is_stuck = is_stuck
-            self._resolve_health()
+            self._update_health()
 
     def remove_from_used_logs(self, key: tuple[Uuid, int], *, is_durable: bool = False) -> None:
         """Erase a removed log from `used_logs`, if the directory is online. Blocks."""
@@ -180,8 +180,8 @@ class LogDirectory:
 
     def set_free_space(self, free_space: FreeSpace) -> None:
         self.free_space = free_space
-        free_space.on_change = self._resolve_health
-        self._resolve_health()
+        free_space.on_change = self._update_health
+        self._update_health()
 
     def add_log(self, log: DependentLog) -> None:
         """Register `log`, so that its health is updated whenever `appendable` changes."""
@@ -189,7 +189,7 @@ class LogDirectory:
             self._logs[log] = None
             log.update_usable()
 
-    def _resolve_health(self) -> None:
+    def _update_health(self) -> None:
         with self.health_lock:
             self.is_full_or_stuck = self.free_space.full or self._is_stuck
             appendable = self._running and self.failure is None
@@ -211,7 +211,7 @@ class LogDirectory:
             with self.health_lock:
                 self.failure_errno, self.failed_path = error.errno, str(error.filename or "")
                 self.failure = str(error)
-                self._resolve_health()
+                self._update_health()
             _log.error("log directory %s is offline: %s", self.path, error)
 
     def check_not_hanging(self) -> None:

@@ -50,7 +50,7 @@ class Folders:
         return [
             os.path.join(directory.path, name)
             for name in entries
-            if name.endswith(names.DELETE_ENDING)
+            if name.endswith(names.DELETE_FOLDER_SUFFIX)
         ]
 
     def topic_id(self, directory: LogDirectory, topic: str, partition: int) -> Uuid | None:
@@ -84,7 +84,7 @@ class Folders:
             stored_topic_id = marks.read_partition_metadata(self._vfs, folder)
             if stored_topic_id == topic_id:
                 return directory
-            self._check_case(directory, topic, partition)
+            self._check_name_letter_case(directory, topic, partition)
             if stored_topic_id is None and self._is_in_manifest(folder, topic_id, partition):
                 logger.warning("%s has lost its topic id, which its manifest repeats", folder)
                 self.rewrite_partition_metadata(directory, topic, partition, topic_id)
@@ -95,7 +95,7 @@ class Folders:
             if stored_topic_id is not None and displace is not None:
                 displace(directory, topic, partition, stored_topic_id)
                 continue
-            path = self.rename_with_ending(directory, topic, partition, names.STRAY_ENDING)
+            path = self.rename_with_ending(directory, topic, partition, names.STRAY_FOLDER_SUFFIX)
             why = "has no topic id" if stored_topic_id is None else "belongs to another topic"
             logger.warning("%s %s: renamed to %s", folder, why, path)
         return None
@@ -114,7 +114,7 @@ class Folders:
         restored.
         """
         for name in self._vfs.listdir(directory.path):
-            if (kept := names.parse_kept(name)) is not None:
+            if (kept := names.parse_kept_folder_name(name)) is not None:
                 _, partition, kept_topic_id = kept
                 yield kept_topic_id, partition
             if (parsed := names.parse_folder(name)) is not None:
@@ -166,14 +166,14 @@ class Folders:
         folder = self.path(directory, topic, partition)
         if not self._vfs.is_dir(folder):
             return
-        self._check_case(directory, topic, partition)
+        self._check_name_letter_case(directory, topic, partition)
         if self.topic_id(directory, topic, partition) is None and not self.has_records(folder):
             self._vfs.rmtree(folder)
             return
-        path = self.rename_with_ending(directory, topic, partition, names.STRAY_ENDING)
+        path = self.rename_with_ending(directory, topic, partition, names.STRAY_FOLDER_SUFFIX)
         logger.warning("%s is in the way of a log that is moved: renamed to %s", folder, path)
 
-    def _check_case(self, directory: LogDirectory, topic: str, partition: int) -> None:
+    def _check_name_letter_case(self, directory: LogDirectory, topic: str, partition: int) -> None:
         """Raise KAFKA_STORAGE_ERROR if the partition's folder, which exists, has another spelling.
 
         macOS opens Orders-0 for the name orders-0. That folder is the live log of another topic.
@@ -263,7 +263,9 @@ class DivergedFolders:
                 continue
             with contextlib.suppress(OSError):  # the next use of the directory reports it
                 entries = vfs.listdir(directory.path)
-                self._names[directory] = {n for n in entries if n.endswith(names.DIVERGED_ENDING)}
+                self._names[directory] = {
+                    n for n in entries if n.endswith(names.DIVERGED_FOLDER_SUFFIX)
+                }
 
     def add(self, directory: LogDirectory, path: str) -> None:
         self._names.setdefault(directory, set()).add(os.path.basename(path))

@@ -17,12 +17,12 @@ from dataclasses import dataclass
 from storage import names
 from storage.vfs import Vfs, read_file
 
-CLEAN_STOP = ".kafka_cleanshutdown"
-RECOVERY_POINTS = "recovery-point-offset-checkpoint"
-FILES = frozenset(
+CLEAN_SHUTDOWN_FILE = ".kafka_cleanshutdown"
+RECOVERY_POINTS_FILE = "recovery-point-offset-checkpoint"
+KAFKA_FILE_NAMES = frozenset(
     {
-        CLEAN_STOP,
-        RECOVERY_POINTS,
+        CLEAN_SHUTDOWN_FILE,
+        RECOVERY_POINTS_FILE,
         "cleaner-offset-checkpoint",
         "log-start-offset-checkpoint",
         "replication-offset-checkpoint",
@@ -51,11 +51,11 @@ def read_kafka_directory(vfs: Vfs, path: str) -> KafkaDirectory | None:
 
     Raises OSError if the disk fails.
     """
-    kafka_files = {name for name in FILES if vfs.exists(os.path.join(path, name))}
-    if not kafka_files or vfs.exists(os.path.join(path, names.STOP_MARK)):
+    kafka_files = {name for name in KAFKA_FILE_NAMES if vfs.exists(os.path.join(path, name))}
+    if not kafka_files or vfs.exists(os.path.join(path, names.STOP_MARK_FILE)):
         return None
-    points = read_checkpoint(vfs, os.path.join(path, RECOVERY_POINTS))
-    return KafkaDirectory(CLEAN_STOP in kafka_files, points)
+    points = read_checkpoint(vfs, os.path.join(path, RECOVERY_POINTS_FILE))
+    return KafkaDirectory(CLEAN_SHUTDOWN_FILE in kafka_files, points)
 
 
 def read_checkpoint(vfs: Vfs, path: str) -> dict[tuple[str, int], int]:

@@ -103,7 +103,7 @@ def meta_text(meta: MetaProperties) -> bytes:
     return _format_properties(values)
 
 
-def is_foreign(vfs: Vfs, directory: str, directory_id: Uuid) -> bool:
+def is_removed_or_replaced(vfs: Vfs, directory: str, directory_id: Uuid) -> bool:
     """Whether the directory was removed, or another directory has its path.
 
     Directory ids are random, so another directory's id differs from `directory_id` in nearly all
@@ -182,7 +182,7 @@ def read_checkpoints_id(vfs: Vfs, directory: str) -> str | None:
 
 def _read_mark(vfs: Vfs, directory: str) -> dict[str, str]:
     """Return the content of the mark, or an empty dictionary if there is none."""
-    path = os.path.join(directory, names.STOP_MARK)
+    path = os.path.join(directory, names.STOP_MARK_FILE)
     if not vfs.exists(path):
         return {}
     values = _parse_properties(read_file(vfs, path))
@@ -198,7 +198,7 @@ def write_mark(
     This works even on a full disk if the directory already has a mark, which is then overwritten in
     place.
     """
-    path = os.path.join(directory, names.STOP_MARK)
+    path = os.path.join(directory, names.STOP_MARK_FILE)
     values = {
         "version": str(FORMAT_VERSION),
         "state": state.value,

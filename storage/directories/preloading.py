@@ -24,7 +24,7 @@ cached files only costs time.
 SEGMENT_FILES_MAX: Final = 8
 """The most files preloaded for one log: the newest two segments with their indexes and checksums.
 """
-END_BYTES: Final = 8 << 10
+PRELOAD_BYTES_PER_FILE_END: Final = 8 << 10
 """The number of bytes that are preloaded at each end of a file."""
 
 _SUFFIXES: Final = (names.LOG_SUFFIX, *names.INDEX_SUFFIXES, names.CHECKSUMS_SUFFIX)
@@ -57,6 +57,8 @@ def _preload(vfs: Vfs, folder: str) -> None:
     segment_files = [name for name in vfs.listdir(folder) if name.endswith(_SUFFIXES)]
     for name in [names.PARTITION_METADATA, *segment_files[-SEGMENT_FILES_MAX:], names.MANIFEST]:
         with contextlib.closing(vfs.open(os.path.join(folder, name), OpenMode.READ)) as file:
-            read_ahead(file.fileno(), 0, END_BYTES)
-            if (size := file.size()) > END_BYTES:
-                read_ahead(file.fileno(), size - END_BYTES, END_BYTES)
+            read_ahead(file.fileno(), 0, PRELOAD_BYTES_PER_FILE_END)
+            if (size := file.size()) > PRELOAD_BYTES_PER_FILE_END:
+                read_ahead(
+                    file.fileno(), size - PRELOAD_BYTES_PER_FILE_END, PRELOAD_BYTES_PER_FILE_END
+                )

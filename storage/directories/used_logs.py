@@ -34,8 +34,8 @@ from storage.vfs import OpenMode, Vfs
 
 logger = logging.getLogger(__name__)
 
-_FIELDS: Final = Struct(">16sIq?3x")
-_SLOT_BYTES: Final = _FIELDS.size + 4
+_SLOT_STRUCT: Final = Struct(">16sIq?3x")
+_SLOT_BYTES: Final = _SLOT_STRUCT.size + 4
 _FREE_SLOT: Final = bytes(_SLOT_BYTES)
 
 _Key: TypeAlias = tuple[Uuid, int]
@@ -82,7 +82,7 @@ class UsedLogs:
         self._end_position = len(data) - len(data) % _SLOT_BYTES
         for position in range(0, self._end_position, _SLOT_BYTES):
             slot = data[position : position + _SLOT_BYTES]
-            topic_id, partition, offset, is_synced = _FIELDS.unpack_from(slot)
+            topic_id, partition, offset, is_synced = _SLOT_STRUCT.unpack_from(slot)
             key, entry = (topic_id, partition), _Entry(position, offset, is_synced)
             if slot != self._encode(key, entry):
                 self._free_positions.append(position)
@@ -134,7 +134,7 @@ class UsedLogs:
         self._write(self._encode(key, entry), entry.position, is_durable=is_durable)
 
     def _encode(self, key: _Key, entry: _Entry) -> bytes:
-        fields = _FIELDS.pack(*key, entry.offset, entry.is_synced)
+        fields = _SLOT_STRUCT.pack(*key, entry.offset, entry.is_synced)
         return fields + crc32c(fields, self._seed).to_bytes(4)
 
     def _write(self, slot: bytes, position: int, *, is_durable: bool) -> None:

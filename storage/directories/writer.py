@@ -4,7 +4,7 @@ Each log has a queue of *steps*, such as a write or a truncation. The queues are
 in *rounds*. A round contains every log that changed while the previous round ran, so many appends
 share the cost of waking the thread. A *turn* is one iteration of the event loop. A round normally
 begins at the end of the current turn. Under load it begins a few turns later (GATHER_LOOP_TURNS),
-and for a single append it begins at once (`write_if_alone`).
+and for a single append it begins at once (`write_now_if_single_append`).
 
     thread       runs
     small        batches and new segments of logs that have little to write
@@ -32,7 +32,7 @@ from typing import Final, Generic, Protocol, TypeAlias, TypeVar
 
 from ottla.core.clock import Clock
 from ottla.core.system.operating_system import (
-    core_getter,
+    load_sched_getcpu,
     memory_bytes,
     move_to_this_core,
     open_semaphore,
@@ -52,7 +52,7 @@ T = TypeVar("T")
 _Job: TypeAlias = tuple[Callable[[], object], Callable[[], object], list[bool]]
 
 SMALL_WRITES_THREAD: Final = "log-small"
-YIELDS_MAX: Final = 3
+CPU_YIELDS_MAX: Final = 3
 GATHER_LOOP_TURNS: Final = 4
 GATHER_MS: Final = 4
 """The longest time for which a round gathers small appends.
@@ -61,7 +61,7 @@ While many small appends arrive together, a round waits for further turns of the
 adds nothing, within GATHER_LOOP_TURNS and this time. The loop never sleeps for that. Gathering pays
 off because a round and its replication cost several times as much as an append.
 """
-ROUNDS_UNTIL_UNCROWDED: Final = 4
+SINGLE_ITEM_ROUNDS_MIN: Final = 4
 _SEMAPHORE_INCREMENT: Final = (1).to_bytes(8, sys.byteorder)
 ROUND_BYTES_MAX: Final = 1024 * 1024
 BEHIND_BYTES: Final = 16 * 1024 * 1024
@@ -125,7 +125,7 @@ class WorkerThread:
         self._thread = threading.Thread(target=self._serve, name=name, daemon=True)
         self._is_started = False
         self._semaphore: FileIO | None = None
-        self._current_core = core_getter()
+        self._current_core = load_sched_getcpu()
         self._core: int | None = None
 
     def start(self, job: Callable[[], object], done: Callable[[], object]) -> None:
@@ -156,7 +156,7 @@ class WorkerThread:
 
         If it has not, the thread schedules `done` when the job ends.
         """
-        for _ in range(0 if self._core is None else YIELDS_MAX):
+        for _ in range(0 if self._core is None else CPU_YIELDS_MAX):
             os.sched_yield()
             if not yielding:
                 return True
@@ -249,9 +249,9 @@ class _RoundRunner(Generic[T]):
         self._add_count = 0
         """Calls of `add` for the round that is gathering."""
         self._gather_turns = gather_turns
-        self._crowded_rounds = 0
+        self._rounds_until_immediate_start = 0
         """After a round with several items, this many rounds with one item must pass before
-        `start_if_alone` starts a round at once again.
+        `start_if_single_item` starts a round at once again.
         """
 
     def add(self, item: T) -> None:
@@ -260,31 +260,40 @@ class _RoundRunner(Generic[T]):
             self._loop.call_soon(self._end_turn)  # the rest of this turn may add more
         self._add_count += 1
 
-    def start_if_alone(self) -> bool:
+    def start_if_single_item(self) -> bool:
         """Begin the round at once, unless more items are likely to come in this turn."""
-        if self._add_count != 1 or self._crowded_rounds or self.is_busy or not self.waiting:
+        if (
+            self._add_count != 1
+            or self._rounds_until_immediate_start
+            or self.is_busy
+            or not self.waiting
+        ):
             return False
         self.start()
         return True
 
     def _end_turn(self) -> None:
-        if self._add_count > 1 or self._crowded_rounds or self.waiting:
+        if self._add_count > 1 or self._rounds_until_immediate_start or self.waiting:
             self._gather()
-        else:  # a single item, whose round `start_if_alone` has already begun
+        else:  # a single item, whose round `start_if_single_item` has already begun
             self._add_count = 0
 
     def _gather(self, added_before: int = 0, turns: int = 0, ends_ms: int = 0) -> None:
         """Start the round, or wait one more turn if appends keep arriving (see GATHER_MS)."""
         if self._add_count > 1:
-            self._crowded_rounds = ROUNDS_UNTIL_UNCROWDED
-        if self._crowded_rounds and self._add_count > added_before and turns < self._gather_turns:
+            self._rounds_until_immediate_start = SINGLE_ITEM_ROUNDS_MIN
+        if (
+            self._rounds_until_immediate_start
+            and self._add_count > added_before
+            and turns < self._gather_turns
+        ):
             now_ms = self._clock.now_ms()
             ends_ms = ends_ms if turns else now_ms + GATHER_MS
             if now_ms < ends_ms:
                 self._loop.call_soon(self._gather, self._add_count, turns + 1, ends_ms)
                 return
-        if self._add_count == 1 and self._crowded_rounds:
-            self._crowded_rounds -= 1
+        if self._add_count == 1 and self._rounds_until_immediate_start:
+            self._rounds_until_immediate_start -= 1
         self._add_count = 0
         self._start_waiting()
 
@@ -362,7 +371,7 @@ class _WriteBack:
         left_ms = self._burst_ends_ms - self._clock.now_ms()
         # Dirty pages count against a container's limit, and cannot be freed.
         size_bytes = WRITE_BACK_BYTES * budget.log_directories
-        due_max = budget.count_for(BufferKind.WRITE_BACK, size_bytes, BURST_WRITE_BACKS_MAX)
+        due_max = budget.item_limit_for(BufferKind.WRITE_BACK, size_bytes, BURST_WRITE_BACKS_MAX)
         if left_ms > 0 and 0 < due <= due_max:
             self._timer = asyncio.get_running_loop().call_later(left_ms / 1000, self._schedule_next)
         elif due:
@@ -501,13 +510,13 @@ class DirectoryWriter:
         if self.is_behind or self.unwritten_bytes > BEHIND_BYTES:
             self._update_backlog_flags()
 
-    def write_if_alone(self) -> bool:
+    def write_now_if_single_append(self) -> bool:
         """Write a lone small append at once, instead of in the next turn of the loop.
 
         Returns whether there was such an append. `note_written` may be called before this returns,
         so the append must be complete.
         """
-        return self.is_running and self._small.start_if_alone()
+        return self.is_running and self._small.start_if_single_item()
 
     def _on_large_round_finished(self, logs: Sequence[WritableLog]) -> None:
         if self._large.waiting:

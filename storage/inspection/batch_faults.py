@@ -20,7 +20,7 @@ from ottla.record.batch import (
 from ottla.record.compression import Buffer, Compression
 from ottla.record.frames import check_whole_frame
 
-_KNOWN_BITS = (
+_KNOWN_ATTRIBUTE_BITS = (
     COMPRESSION_MASK | LOG_APPEND_TIME_BIT | TRANSACTIONAL_BIT | CONTROL_BIT | DELETE_HORIZON_BIT
 )
 _CODECS = frozenset(Compression)
@@ -42,7 +42,7 @@ def header_faults(header: BatchHeader, next_offset: int, last_epoch: int) -> Ite
         yield f"its leader epoch is {header.leader_epoch}, after {last_epoch}"
     if header.attributes & COMPRESSION_MASK not in _CODECS:
         yield f"its compression type {header.attributes & COMPRESSION_MASK} does not exist"
-    if header.attributes & ~_KNOWN_BITS:
+    if header.attributes & ~_KNOWN_ATTRIBUTE_BITS:
         yield f"its attributes {header.attributes:#06x} have unknown bits"
     if header.producer_id == NO_PRODUCER_ID:
         if header.is_transactional:

@@ -84,7 +84,7 @@ def _check_directory(vfs: Vfs, selection: Selection, report: DirectoryReport) ->
         report.directory_id = uuid_text(meta.directory_id)
     report.in_use = vfs.lock_held(os.path.join(path, names.LOCK))
     state = None
-    if vfs.exists(os.path.join(path, names.STOP_MARK)):
+    if vfs.exists(os.path.join(path, names.STOP_MARK_FILE)):
         state, suspect = marks.read_stop_state(vfs, path)
         report.stop = "failed" if suspect else _STOP_STATE_NAMES[state]
     elif kafka is not None:

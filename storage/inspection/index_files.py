@@ -33,7 +33,7 @@ ReportFault = Callable[[int, str], None]
 """Receives a position in the index file and the fault there."""
 
 
-def filled_size(file: VfsFile, entry: Struct) -> int:
+def size_without_trailing_zeros(file: VfsFile, entry: Struct) -> int:
     """Return the size of an index up to its last entry that is not all zeros."""
     end = file.size() // entry.size * entry.size
     while end > 0:
@@ -56,7 +56,7 @@ def read_entries(
     file = vfs.open(path, OpenMode.READ)
     try:
         position = 0
-        end = filled_size(file, entry)
+        end = size_without_trailing_zeros(file, entry)
         while position < end:
             data = file.pread(min(entry.size * _ENTRIES_AT_A_TIME, end - position), position)
             whole = len(data) // entry.size * entry.size

@@ -84,22 +84,28 @@ def _classify_file(name: str, suffix: str, file_names: Collection[str]) -> tuple
 
 def leftovers_of_directory(found: Collection[str]) -> Iterator[Leftover]:
     """Find leftovers among the names in a log directory."""
-    known = (names.META_PROPERTIES, names.STOP_MARK, names.LOCK, names.CHECKPOINTS, STATE_FILE_NAME)
+    known = (
+        names.META_PROPERTIES,
+        names.STOP_MARK_FILE,
+        names.LOCK,
+        names.CHECKPOINTS,
+        STATE_FILE_NAME,
+    )
     optional = (names.BALLAST, names.USED_LOGS, names.PENDING_MOVES)
     for name in sorted(found):
         if name in (*known, *optional) or names.parse_folder(name) is not None:
             continue
-        if name.endswith(names.DELETE_ENDING):
+        if name.endswith(names.DELETE_FOLDER_SUFFIX):
             yield Severity.INFO, name, "a deleted log; removed at the next start at the latest"
-        elif name.endswith(names.KEPT_ENDING):
+        elif name.endswith(names.KEPT_FOLDER_SUFFIX):
             yield Severity.INFO, name, "a log of a deleted topic; kept while it can be undeleted"
-        elif name.endswith(names.STRAY_ENDING):
+        elif name.endswith(names.STRAY_FOLDER_SUFFIX):
             what = "a log whose topic is not in the cluster's metadata; never opened or removed"
             yield Severity.WARNING, name, what
-        elif name.endswith(names.DAMAGED_ENDING):
+        elif name.endswith(names.DAMAGED_FOLDER_SUFFIX):
             what = "a damaged log that was copied from its leader again; never opened"
             yield Severity.WARNING, name, what
-        elif name.endswith(names.DIVERGED_ENDING):
+        elif name.endswith(names.DIVERGED_FOLDER_SUFFIX):
             what = "a log with committed records that its leader lacked; never opened or removed"
             yield Severity.WARNING, name, what
         elif name.startswith(f"{names.CHECKPOINTS}.damaged"):
@@ -108,7 +114,7 @@ def leftovers_of_directory(found: Collection[str]) -> Iterator[Leftover]:
             yield Severity.INFO, name, "an unfinished file; not used"
         elif name in _QUORUM_RECOVERY_FILES:
             yield Severity.INFO, name, "needed if the controller quorum is lost; keep it"
-        elif name in kafka_directory.FILES:
+        elif name in kafka_directory.KAFKA_FILE_NAMES:
             yield Severity.INFO, name, "a file of Apache Kafka; not used here"
         else:
             yield Severity.INFO, name, "unknown; left alone"

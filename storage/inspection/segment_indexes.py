@@ -22,7 +22,7 @@ from storage.inspection.index_files import (
     ReportFault,
     TimeIndexCheck,
     TransactionIndexCheck,
-    filled_size,
+    size_without_trailing_zeros,
 )
 from storage.inspection.report import Findings, Severity
 from storage.segments.transaction_index import AbortedTransaction
@@ -177,7 +177,7 @@ class SegmentIndexes:
             return False
         file = self._vfs.open(path, OpenMode.READ)
         try:
-            size, filled = file.size(), filled_size(file, entry)
+            size, filled = file.size(), size_without_trailing_zeros(file, entry)
         finally:
             file.close()
         if size % entry.size:

@@ -80,8 +80,10 @@ class SegmentScan:
         self._previous_batch: tuple[str, StoredBatch] | None = (
             None  # the last batch that was read, and the path of its file
         )
-        self._bad_batches: Callable[[], list[LogVerdict]] = list  # of the current segment
-        self._unreported: list[LogVerdict] = []  # verdicts that no finding mentions yet
+        self._get_bad_batch_verdicts: Callable[[], list[LogVerdict]] = (
+            list  # of the current segment
+        )
+        self._unreported_verdicts: list[LogVerdict] = []  # verdicts that no finding mentions yet
         self._final_verdict: LogVerdict | None = None  # the verdict that ends the log early
 
     def run(
@@ -128,15 +130,15 @@ class SegmentScan:
             size, leader_epoch = file.size(), self.history.last_epoch
             report.size += size
             self._next_offset = max(self._next_offset, base_offset)
-            self._gaps_examined, self._unreported = 0, []
-            self._bad_batches = cache(
+            self._gaps_examined, self._unreported_verdicts = 0, []
+            self._get_bad_batch_verdicts = cache(
                 lambda: self._judge_batches(file, size, base_offset, following, leader_epoch)
             )
             verdict_count = len(report.verdicts)
             content = self._read_segment(path, file, size, base_offset, following)
             if following is not None and following > self._next_offset:
                 self._report_gap_between_segments(size, following)
-        for verdict in self._unreported:
+        for verdict in self._unreported_verdicts:
             self._report.add_verdict(verdict)
         if self._final_verdict is None and len(report.verdicts) == verdict_count:
             has_other_content = content not in (None, self._verdicts.content_of(base_offset))
@@ -177,7 +179,7 @@ class SegmentScan:
             base_offset, has_blocks=recorded is not None and recorded.has_blocks
         )
         try:
-            for batch in self._walk(path, file, size, base_offset, following, indexes):
+            for batch in self._check_batches(path, file, size, base_offset, following, indexes):
                 if recorded is not None and sums.size < recorded.size:
                     for part in batch.parts(file):
                         sums.add_bytes(part)
@@ -195,7 +197,7 @@ class SegmentScan:
             indexes.close()
         return sums.content if recorded is not None and sums.size >= recorded.size else None
 
-    def _walk(
+    def _check_batches(
         self,
         path: str,
         file: VfsFile,
@@ -287,7 +289,7 @@ class SegmentScan:
         """
         path = self._verdicts.path_of(following)
         if self.has_interrupted_swap or not (self._checkpoint or self._verdicts.has_manifest):
-            self._bad_batches = list
+            self._get_bad_batch_verdicts = list
             self._report_gap(path, 0, following)
             return
         self._report.gaps += 1
@@ -360,12 +362,12 @@ class SegmentScan:
         verdicts = [verdict for verdict in judged if is_ottla_log or verdict.size != 0]
         if verdicts and verdicts[-1].end_offset is None:
             self._final_verdict = verdicts[-1]
-        self._unreported = [*verdicts]
+        self._unreported_verdicts = [*verdicts]
         return verdicts
 
     def _verdict_at(self, position: int) -> LogVerdict | None:
         """Return the verdict on the byte at `position` of the current segment, or None."""
-        verdicts = self._bad_batches()
+        verdicts = self._get_bad_batch_verdicts()
         number = bisect_right(verdicts, position, key=lambda verdict: verdict.position or 0)
         if number and verdicts[number - 1].covers(position):
             return verdicts[number - 1]
@@ -387,8 +389,8 @@ class SegmentScan:
             # Kafka truncates its log at any fault that is not synced.
             is_error |= verdict.severity is Severity.ERROR and self._directory.kafka is None
             message = f"{message}; {verdict}"
-            if verdict in self._unreported:
-                self._unreported.remove(verdict)
+            if verdict in self._unreported_verdicts:
+                self._unreported_verdicts.remove(verdict)
                 self._report.verdicts.append(verdict)
             if verdict.verdict is Verdict.TORN and self._directory.in_use:
                 message += ", unless the broker is writing it at this moment"

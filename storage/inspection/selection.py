@@ -72,7 +72,7 @@ def _is_log(entries: Sequence[str]) -> bool:
 
 
 def _is_log_directory(vfs: Vfs, path: str, entries: Sequence[str]) -> bool:
-    if names.META_PROPERTIES in entries or names.STOP_MARK in entries:
+    if names.META_PROPERTIES in entries or names.STOP_MARK_FILE in entries:
         return True
     inside = [os.path.join(path, name) for name in entries if names.parse_folder(name)]
     return any(vfs.is_dir(folder) and _is_log(vfs.listdir(folder)) for folder in inside)

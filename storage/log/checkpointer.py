@@ -13,7 +13,7 @@ from __future__ import annotations
 import weakref
 
 from storage.checkpoints.cache import Checkpoints, LogCheckpoint
-from storage.log.facts import ManifestFacts
+from storage.log.facts import ManifestUpdater
 from storage.log.snapshots import LogSnapshots
 from storage.log.state import SharedLogState
 
@@ -29,7 +29,7 @@ class Checkpointer:
         log: SharedLogState,
         checkpoints: Checkpoints,
         snapshots: LogSnapshots,
-        facts: ManifestFacts,
+        facts: ManifestUpdater,
     ) -> None:
         self._log: SharedLogState = weakref.proxy(log)
         self._checkpoints = checkpoints

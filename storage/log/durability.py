@@ -24,7 +24,7 @@ from collections.abc import Callable
 from functools import partial
 
 from storage import names
-from storage.errors import DISK_FULL, NO_DESCRIPTOR, IndexesNotSaved
+from storage.errors import DISK_FULL, OUT_OF_DESCRIPTORS_ERRNOS, IndexesNotSaved
 from storage.log.offsets import LogOffsets
 from storage.log.snapshots import LogSnapshots
 from storage.log.state import SharedLogState
@@ -88,7 +88,7 @@ class Durability:
             if then is not None:
                 then()
         except OSError as error:
-            if isinstance(error, IndexesNotSaved) or error.errno in NO_DESCRIPTOR:
+            if isinstance(error, IndexesNotSaved) or error.errno in OUT_OF_DESCRIPTORS_ERRNOS:
                 log.health.raise_disk_error(error)
             if isinstance(error, FileNotFoundError) and log.health.fault is not None:
                 return  # deleted meanwhile
@@ -168,7 +168,7 @@ class Durability:
         try:
             self._recorder.note_synced(segments, tail if has_file else None, is_current)
         except OSError as error:
-            if error.errno not in DISK_FULL | NO_DESCRIPTOR:
+            if error.errno not in DISK_FULL | OUT_OF_DESCRIPTORS_ERRNOS:
                 raise
             raise IndexesNotSaved(error.errno, error.strerror, self._folder) from error
 

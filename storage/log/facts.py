@@ -21,7 +21,7 @@ from storage.recovery.apply import RecoveredLog
 from storage.segments.segment import Segment
 
 
-class ManifestFacts:
+class ManifestUpdater:
     """Queues the changes of one log's manifest that concern the log as a whole."""
 
     def __init__(self, log: SharedLogState, manifest: Manifest) -> None:
@@ -33,7 +33,7 @@ class ManifestFacts:
         Until that ends, the log may lack archived records, even after a clean stop.
         """
 
-    def open_deletions(self, recovered: RecoveredLog) -> Deletions:
+    def load_deletions(self, recovered: RecoveredLog) -> Deletions:
         """Return the log's record of removed tombstones and transaction markers (deletions.py).
 
         Also commit the manifest if recovery has changed it. Blocks.
@@ -89,7 +89,7 @@ class ManifestFacts:
         segment.checksums.replace(None)
         self.record(partial(Manifest.without_content, base_offset=segment.base_offset))
 
-    def note_compared(self) -> None:
+    def note_log_matches_leader(self) -> None:
         """Mark the log as fully trusted again (`LogTrust.SOUND`).
 
         Call this after the log was found to agree with a leader's log, or when this replica becomes

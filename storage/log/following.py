@@ -20,7 +20,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import CONTROL_BIT, TRANSACTIONAL_BIT, BatchHeader, read_header
 from storage.log.snapshots import LogSnapshots
 from storage.log.state import SharedLogState
-from storage.log.validation import CheckedBatch, check_replicated, check_run, first_header
+from storage.log.validation import CheckedBatch, check_batch_run, check_replicated, first_header
 from storage.manifest.manifest import Manifest
 from storage.producers.markers import Marker
 from storage.producers.replayer import UnreplayedRange
@@ -71,7 +71,7 @@ def append_batches(log: FollowerLog, data: memoryview, timestamp_ms: int | None)
     """Check each batch, and then append all of them."""
     batches = check_replicated(data, log.log_end_offset, log.epochs.newest_epoch, log.name)
     log.reserve_space(len(data))
-    _append_copies(log, data, batches, timestamp_ms)
+    _append_replicated_batches(log, data, batches, timestamp_ms)
 
 
 def append_to_empty_log(log: FollowerLog, data: memoryview, timestamp_ms: int | None) -> None:
@@ -83,18 +83,20 @@ def append_to_empty_log(log: FollowerLog, data: memoryview, timestamp_ms: int | 
     _, first, _ = batches[0]
     _prepare_empty_log(log, first)
     try:
-        _append_copies(log, data, batches, timestamp_ms)
+        _append_replicated_batches(log, data, batches, timestamp_ms)
     finally:  # `_prepare_empty_log` may have reset the log
         start_offset = min(start_offset, log.log_end_offset)
         log.advance_start_offsets(start_offset, deleted_below=min(deleted_below, start_offset))
 
 
-def _append_copies(
+def _append_replicated_batches(
     log: FollowerLog, data: memoryview, batches: Sequence[CheckedBatch], timestamp_ms: int | None
 ) -> None:
     if log.config.compacts and (gap := _last_gap_end(log.log_end_offset, batches)):
         _record_gap(log, gap)
-    log.append_checked(_copy_if_small_part(data), batches, timestamp_ms or log.clock.timestamp_ms())
+    log.append_checked(
+        _copy_if_slice_of_large_buffer(data), batches, timestamp_ms or log.clock.timestamp_ms()
+    )
 
 
 def _record_gap(log: FollowerLog, gap_offset: int) -> None:
@@ -116,7 +118,7 @@ def append_runs(log: FollowerLog, data: memoryview, timestamp_ms: int) -> None:
         rolls = must_roll(active, first, config, log.key, timestamp_ms)
         size, base_offset = (0, active.next_offset) if rolls else (active.size, active.base_offset)
         expected = log.log_end_offset, log.epochs.newest_epoch
-        run, producer_batches = check_run(
+        run, producer_batches = check_batch_run(
             data, *expected, log.name, size_max=config.segment_bytes - size, gap=gap
         )
         # After very large gaps, the offsets do not fit into one segment's index.
@@ -141,7 +143,9 @@ def _write_run(
         _record_gap(log, last.base_offset)  # the run may have gaps up to there
     active = log.roll_if_needed(first, timestamp_ms)
     file = active.queued(log.writes)
-    log.writes.append(file, active.size, _copy_if_small_part(run.batches), last.next_offset)
+    log.writes.append(
+        file, active.size, _copy_if_slice_of_large_buffer(run.batches), last.next_offset
+    )
     active.note_run(run, log.config.index_interval_bytes)
     if first.leader_epoch != log.epochs.newest_epoch and first.leader_epoch >= 0:
         log.epochs.assign(first.leader_epoch, first.base_offset)
@@ -205,7 +209,7 @@ def _prepare_empty_log(log: FollowerLog, header: BatchHeader) -> None:
         log.reset_to(min(header.base_offset, end_offset), start_stays=True)
 
 
-def _copy_if_small_part(data: memoryview) -> Buffer:
+def _copy_if_slice_of_large_buffer(data: memoryview) -> Buffer:
     """Return `data`, or a copy if it is a small part of a large message.
 
     Otherwise the queue would keep the whole message in memory.

@@ -21,7 +21,7 @@ from typing import NoReturn
 from ottla.core import checked
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from storage.directories.directory import LogDirectory
-from storage.errors import DISK_FULL, LogDamaged, is_shortage
+from storage.errors import DISK_FULL, LogDamaged, is_resource_shortage
 
 logger = logging.getLogger(__name__)
 
@@ -91,7 +91,7 @@ class LogHealth:
         # A thread may still try to open a file after its log was renamed or deleted. That is no
         # failure of the disk.
         has_left = self.fault is not None and isinstance(error, FileNotFoundError)
-        if not (has_left or is_shortage(error)):
+        if not (has_left or is_resource_shortage(error)):
             self._directory.fail(error)
         raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, f"{self._name}: {error}") from error
 

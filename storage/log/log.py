@@ -68,13 +68,13 @@ from storage.errors import DISK_FULL
 from storage.log import following
 from storage.log.checkpointer import Checkpointer
 from storage.log.durability import Durability
-from storage.log.facts import ManifestFacts
+from storage.log.facts import ManifestUpdater
 from storage.log.health import LogHealth
 from storage.log.message_rules import PreparedBatch, apply_rules
 from storage.log.offsets import LogOffsets
 from storage.log.reader import LogReader
 from storage.log.refusals import is_explained_by_damage, overloaded_error
-from storage.log.replay_limit import BYTES_PER_BATCH, ReplayWork
+from storage.log.replay_limit import REPLAY_COST_BYTES_PER_BATCH, ReplayWork
 from storage.log.rewrites import Rewrites
 from storage.log.skipped_offsets import load_skipped_offsets
 from storage.log.snapshots import LogSnapshots
@@ -89,7 +89,7 @@ from storage.manifest.recorder import ManifestEdit
 from storage.process.buffers import retain_or_copy
 from storage.process.slicing import no_pauses
 from storage.producers.markers import Marker, is_abort, note_batch
-from storage.producers.snapshots import INTERVAL_BYTES, ProducerSnapshots
+from storage.producers.snapshots import SNAPSHOT_INTERVAL_BYTES, ProducerSnapshots
 from storage.recovery.apply import recover_log
 from storage.segments.cut_files import CutFile
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
@@ -98,15 +98,15 @@ from storage.segments.rolling import append_limits, must_roll
 from storage.segments.search import TimestampAndOffset
 from storage.segments.segment import Segment
 from storage.segments.segment_list import SegmentList
-from storage.segments.slices import FRESH_MS, LogSlice
+from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS, LogSlice
 from storage.segments.transaction_index import AbortedTransaction
-from storage.segments.truncation import checksums_below
+from storage.segments.truncation import checksums_after_truncation
 from storage.segments.write_queue import QueuedFile, WriteQueue
 from storage.vfs import Buffer, Vfs
 
 __all__ = ["Append", "Log", "LogConfig", "LogSlice", "TimestampType"]
 
-_COPIED_BYTES_MAX = 512
+_ALWAYS_COPY_BATCH_BYTES_MAX = 512
 """A batch up to this size is copied. That costs less than finding out whether its buffer may be
 kept.
 """
@@ -211,7 +211,7 @@ class Log(LogOffsets):
         self.cut_files = recovered.cut_files
         self.replay = ReplayWork(int(self.log_end_offset > loaded.index_point))
         """How much of this log recovery would have to read after a crash."""
-        self.facts = ManifestFacts(self, manifest)
+        self.facts = ManifestUpdater(self, manifest)
         self.snapshots = LogSnapshots(self, ProducerSnapshots(checkpoints, self.key))
         self.durability = Durability(self, offsets=self, snapshots=self.snapshots)
         self.checkpointer = Checkpointer(self, checkpoints, self.snapshots, self.facts)
@@ -221,8 +221,8 @@ class Log(LogOffsets):
         noted = self.checkpointer.noted
         self.snapshots.stored.drop_above(noted.recovery_point if noted else -1)
         self.rewrites = Rewrites(self, checkpoints)
-        self.deletions = self.facts.open_deletions(recovered)
-        self.damage = LogDamage(self, examining.DAMAGE_WORK, clock, manifest)
+        self.deletions = self.facts.load_deletions(recovered)
+        self.damage = LogDamage(self, examining.DAMAGE_JOBS, clock, manifest)
         self.reader = LogReader(
             self.segment_list, directory.open_segments, self.epochs, self.damage, self.health
         )
@@ -446,7 +446,9 @@ class Log(LogOffsets):
         if self.config.timestamp_type is TimestampType.LOG_APPEND_TIME:
             append_time = timestamp_ms
             patch_log_append_time(batch, 0, header, timestamp_ms)
-        data = batch.tobytes() if len(batch) <= _COPIED_BYTES_MAX else retain_or_copy(batch)
+        data = (
+            batch.tobytes() if len(batch) <= _ALWAYS_COPY_BATCH_BYTES_MAX else retain_or_copy(batch)
+        )
         self.append_checked(data, ((0, header, marker),), timestamp_ms)
         return Append(header.base_offset, self.log_end_offset - 1, append_time, False, data)
 
@@ -543,7 +545,9 @@ class Log(LogOffsets):
             end_max = start + self.config.segment_bytes - active.size
             offset_max = active.base_offset + RELATIVE_OFFSET_MAX
             last = first
-            while last + 1 < len(batches) and _ends_within(batches[last + 1], end_max, offset_max):
+            while last + 1 < len(batches) and _batch_fits_limits(
+                batches[last + 1], end_max, offset_max
+            ):
                 last += 1
             position, header, _ = batches[last]
             part, file = data[start : position + header.size], active.queued(self.writes)
@@ -561,10 +565,10 @@ class Log(LogOffsets):
         if not self.segment_list.active.size:
             self.segment_list.active.created_ms = timestamp_ms
             if self.log_start_offset >= self.log_end_offset:
-                self._queue_first_use(header.last_offset)
+                self._queue_used_logs_entry(header.last_offset)
         return self.segment_list.active
 
-    def _queue_first_use(self, offset: int) -> None:
+    def _queue_used_logs_entry(self, offset: int) -> None:
         """Record in the directory that this log has records, before its first batch is written."""
         if (used_logs := self.directory.used_logs) is not None and used_logs.is_enabled:
             note = partial(used_logs.note_first_batch, (self.topic_id, self.partition), offset)
@@ -598,16 +602,18 @@ class Log(LogOffsets):
         self, file: QueuedFile, size: int, count: int, end_offset: int, timestamp_ms: int
     ) -> None:
         """Raise the log end after `count` batches of `size` bytes in all."""
-        if (now_ms := self.clock.now_ms()) - self.reader.latest_end.now_ms > FRESH_MS // 2:
+        if (
+            now_ms := self.clock.now_ms()
+        ) - self.reader.latest_end.now_ms > UNCHECKED_AFTER_APPEND_MS // 2:
             self.reader.add_end_sample(now_ms, self.log_end_offset)
         self.raise_log_end(end_offset)
         self.segment_list.active.modified_ms = timestamp_ms
         self.appended[self] = file.path
         if not self.replay.work:
             self.replay.since_ms = self.clock.timestamp_ms()
-        self.replay.work += count + size // BYTES_PER_BATCH
+        self.replay.work += count + size // REPLAY_COST_BYTES_PER_BATCH
         self.snapshots.stored.bytes_since_snapshot += size
-        if self.snapshots.stored.bytes_since_snapshot > INTERVAL_BYTES:
+        if self.snapshots.stored.bytes_since_snapshot > SNAPSHOT_INTERVAL_BYTES:
             self.snapshots.take_periodic()
 
     def note_transactional(
@@ -776,7 +782,7 @@ class Log(LogOffsets):
             segment = self.segment_list.at(offset)
             size, boundary = boundary_at(segment, offset)
             self._prepare_cut(boundary)
-            sums = checksums_below(segment, size, boundary)
+            sums = checksums_after_truncation(segment, size, boundary)
             content = None if sums is None else sums.content
             self._record_truncation(partial(Manifest.truncated, offset=boundary, content=content))
             self.segment_list.cut(segment, size, boundary, self.unlink_ms)
@@ -865,6 +871,6 @@ def _note_changed(reference: weakref.ref[Log]) -> None:
         log.note_changed()
 
 
-def _ends_within(batch: CheckedBatch, end_max: int, offset_max: int) -> bool:
+def _batch_fits_limits(batch: CheckedBatch, end_max: int, offset_max: int) -> bool:
     position, header, _ = batch
     return position + header.size <= end_max and header.last_offset <= offset_max

@@ -54,16 +54,16 @@ from storage.log.validation import (
     must_read_records,
     validate_batch,
 )
-from storage.process.slicing import AT_ONCE, Pace
+from storage.process.slicing import NEVER_PAUSING_PACE, Pace
 from storage.process.threads import codec_pool, decompressed_records
 
 logger = logging.getLogger(__name__)
 
 _INLINE_COMPRESSION_BYTES_MAX = 8 << 10
 """Records with more bytes than this are compressed in a thread."""
-_BATCH_STEPS = 32
+_PACE_STEPS_PER_BATCH = 32
 _DECOMPRESSION_RATIO_MAX = 16
-_RATIO_BASE_BYTES_MIN = 1 << 20
+_DECOMPRESSION_LIMIT_BASE_BYTES_MIN = 1 << 20
 _RECORD_ERRORS_MAX = 1_000
 """The largest number of refused records that the response names for one batch."""
 _RECORDS_SEARCHED_MAX = 100_000
@@ -96,7 +96,7 @@ def prepare(batch: memoryview, config: LogConfig, timestamp_ms: int, pace: Pace)
 
     The errors of `validate_batch` are raised. The errors of `apply_rules` are kept in the result.
     """
-    pace.step(_BATCH_STEPS)
+    pace.step(_PACE_STEPS_PER_BATCH)
     validate = partial(validate_batch, batch, config, internal=False)
     header = (
         pace.in_thread(codec_pool, validate) if len(batch) > INLINE_CRC_BYTES_MAX else validate()
@@ -114,7 +114,7 @@ def apply_rules(
     header: BatchHeader,
     config: LogConfig,
     timestamp_ms: int,
-    pace: Pace = AT_ONCE,
+    pace: Pace = NEVER_PAUSING_PACE,
 ) -> memoryview:
     """Return what to append for a validated batch: `batch` itself, or a recompressed copy.
 
@@ -211,7 +211,8 @@ def decompressed_bytes_max(config: LogConfig) -> int:
     """
     return min(
         DECOMPRESSED_BYTES_MAX,
-        _DECOMPRESSION_RATIO_MAX * max(config.max_message_bytes, _RATIO_BASE_BYTES_MIN),
+        _DECOMPRESSION_RATIO_MAX
+        * max(config.max_message_bytes, _DECOMPRESSION_LIMIT_BASE_BYTES_MIN),
     )
 
 

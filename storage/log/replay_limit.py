@@ -2,7 +2,7 @@
 
 After a crash, recovery *replays* (reads again) each log from its last *recovery snapshot*. That is
 a snapshot of the producer state, taken together with a sync of the batches and indexes. The *work*
-of a replay is the number of its batches, plus one for every `BYTES_PER_BATCH` bytes.
+of a replay is the number of its batches, plus one for every `REPLAY_COST_BYTES_PER_BATCH` bytes.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ T = TypeVar("T")
 
 REPLAY_WORK_MAX: Final = 200_000
 """The most work that recovery should replay, for all logs of a broker together."""
-BYTES_PER_BATCH: Final = 8192
-AGE_MS_MAX: Final = 600_000
+REPLAY_COST_BYTES_PER_BATCH: Final = 8192
+SNAPSHOT_DELAY_MS_MAX: Final = 600_000
 """The longest time that an append waits for a recovery snapshot.
 
 Recovery cannot know when each replayed batch arrived, so the times that it assumes for producers
@@ -44,7 +44,7 @@ def choose_logs_to_snapshot(
     """Choose the logs that should take a recovery snapshot, at most LOGS_PER_ROUND_MAX.
 
     The logs with the most work come first, until the work of the remaining logs is within
-    `work_max`. Then follow the logs whose oldest append has waited for AGE_MS_MAX.
+    `work_max`. Then follow the logs whose oldest append has waited for SNAPSHOT_DELAY_MS_MAX.
     """
     excess = sum(replay.work for replay in replays.values()) - work_max
     due: dict[T, None] = {}
@@ -58,7 +58,7 @@ def choose_logs_to_snapshot(
     for log, replay in replays.items():
         if len(due) == LOGS_PER_ROUND_MAX:
             break
-        if replay.work and abs(timestamp_ms - replay.since_ms) >= AGE_MS_MAX:
+        if replay.work and abs(timestamp_ms - replay.since_ms) >= SNAPSHOT_DELAY_MS_MAX:
             due[log] = None
     return [*due]
 
@@ -96,7 +96,7 @@ class ReplayBacklog(Generic[LogT]):
         if self._is_stale:
             self._recompute_totals()
         age_ms = max(timestamp_ms - self._oldest_ms, self._newest_ms - timestamp_ms)
-        if not self._work or (self._work <= work_max and age_ms < AGE_MS_MAX):
+        if not self._work or (self._work <= work_max and age_ms < SNAPSHOT_DELAY_MS_MAX):
             return {}
         replays = {log: log.replay for log in self._logs if log.replay.work and log.health.usable}
         self._logs, self._is_stale = {**replays}, True

@@ -16,7 +16,7 @@ from ottla.record.batch import HEADER_SIZE, read_header
 from storage.producers.markers import is_abort
 from storage.producers.replayer import marker_at
 from storage.producers.state import ProducerState
-from storage.segments.checked_batches import MARKER_BYTES, Damage
+from storage.segments.checked_batches import TRANSACTION_MARKER_BYTES, Damage
 from storage.segments.locating import locate
 from storage.segments.scan import SMALL_READ_BYTES
 from storage.segments.segment import Segment
@@ -47,11 +47,11 @@ def _has_transactions(active: Segment, producers: ProducerState) -> bool:
     for _, producer in producers.items():
         if producer.coordinator_epoch >= 0 or producer.transaction_first_offset is not None:
             return True
-    if len(producers) or active.size < MARKER_BYTES:
+    if len(producers) or active.size < TRANSACTION_MARKER_BYTES:
         return False
     # The producer state is empty, perhaps because the producers of an idle log have expired. Check
     # whether the last batch is a transaction marker.
-    header = read_header(active.file.pread(HEADER_SIZE, active.size - MARKER_BYTES))
+    header = read_header(active.file.pread(HEADER_SIZE, active.size - TRANSACTION_MARKER_BYTES))
     return header.is_control and header.next_offset == active.next_offset
 
 

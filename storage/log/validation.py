@@ -91,7 +91,7 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
     if not internal and attributes & _BROKER_ONLY_BITS:
         raise _broker_only_attribute_error(attributes)
     if header.producer_id < 0 or header.producer_epoch < 0 or header.base_sequence < 0:
-        _check_without_sequence(header, internal=internal)
+        _check_batch_without_sequence(header, internal=internal)
     if attributes & COMPRESSION_MASK and not internal:
         try:
             check_frame(batch[HEADER_SIZE:], attributes & COMPRESSION_MASK)
@@ -109,7 +109,7 @@ def must_read_records(header: BatchHeader, config: LogConfig, timestamp_ms: int)
     )
 
 
-def needs_preparing(batch: memoryview, config: LogConfig, timestamp_ms: int) -> bool:
+def needs_slow_preparation(batch: memoryview, config: LogConfig, timestamp_ms: int) -> bool:
     """Whether appending a client's batch may take long, so that the caller should first run
     `message_rules.prepare`. The batch need not be validated yet.
     """
@@ -123,7 +123,7 @@ def needs_preparing(batch: memoryview, config: LogConfig, timestamp_ms: int) -> 
     )
 
 
-def _check_without_sequence(header: BatchHeader, *, internal: bool) -> None:
+def _check_batch_without_sequence(header: BatchHeader, *, internal: bool) -> None:
     if header.producer_id < 0:
         if header.attributes & TRANSACTIONAL_BIT:
             raise ProtocolError(
@@ -241,7 +241,7 @@ def first_header(batches: memoryview, name: str) -> BatchHeader:
         raise ProtocolError(ErrorCode.CORRUPT_MESSAGE, f"{name}: {error}") from error
 
 
-def check_run(
+def check_batch_run(
     batches: memoryview,
     expected_offset: int,
     leader_epoch: int,

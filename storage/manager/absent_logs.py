@@ -24,7 +24,7 @@ from storage.directories.directories import Directories
 from storage.directories.directory import LogDirectory
 from storage.errors import LogDamaged
 
-UNRECORDED_OFFSETS_MAX: Final = 100_000_000
+OFFSETS_SINCE_CHECKPOINT_MAX: Final = 100_000_000
 """The most offsets that a log is assumed to have received between its last checkpoint and a crash.
 
 That is 20 million records a second, since checkpoints are written every 5 s.
@@ -68,7 +68,7 @@ class AbsentLogs:
             self._checkpoints.note_unclean(key, True)
         return LogDamaged(
             f"the folder {name} is missing from {directory.path}, although the log had records "
-            f"below offset {self._known_end_offset(directory, key)}. Nothing was changed"
+            f"below offset {self._end_offset_lower_bound(directory, key)}. Nothing was changed"
         )
 
     def forget(self, topic_id: Uuid, partition: int, *, accepts_loss: bool = False) -> None:
@@ -78,7 +78,7 @@ class AbsentLogs:
         """
         keys = self._keys(topic_id, partition)
         for directory, key in keys:
-            resume_offset = self._end_offset_max(directory, key) if accepts_loss else 0
+            resume_offset = self._end_offset_upper_bound(directory, key) if accepts_loss else 0
             self._checkpoints.forget(key)
             if resume_offset and self._directories.tracks_used_logs:
                 self._checkpoints.note_resume_offset(key, resume_offset)
@@ -115,10 +115,12 @@ class AbsentLogs:
         # A high watermark also covers unsynced records, which a power cut may remove with their
         # folder. Use it only if the log has a manifest, which implies that the folder was synced.
         has_synced_folder = self._checkpoints.manifest(key) is not None
-        end_offset = self._known_end_offset(directory, key, with_high_watermark=has_synced_folder)
+        end_offset = self._end_offset_lower_bound(
+            directory, key, with_high_watermark=has_synced_folder
+        )
         return end_offset > (checkpoint.log_start_offset if checkpoint else 0)
 
-    def _known_end_offset(
+    def _end_offset_lower_bound(
         self, directory: LogDirectory, key: LogKey, *, with_high_watermark: bool = True
     ) -> int:
         """Return an offset that the log's end has certainly reached."""
@@ -130,10 +132,10 @@ class AbsentLogs:
             0 if first_offset is None else first_offset + 1,
         )
 
-    def _end_offset_max(self, directory: LogDirectory, key: LogKey) -> int:
+    def _end_offset_upper_bound(self, directory: LogDirectory, key: LogKey) -> int:
         """Return an upper bound for the end offset of the lost log, or 0 if nothing is known."""
-        end_offset = self._known_end_offset(directory, key)
+        end_offset = self._end_offset_lower_bound(directory, key)
         is_exact = directory.can_detect_short_logs and not self._checkpoints.is_unclean(key)
         if end_offset and not is_exact:
-            end_offset += UNRECORDED_OFFSETS_MAX
+            end_offset += OFFSETS_SINCE_CHECKPOINT_MAX
         return max(end_offset, self._checkpoints.resume_offset(key))

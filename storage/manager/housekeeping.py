@@ -45,7 +45,7 @@ from ottla.core.errors import ProtocolError
 from storage.config import NEVER
 from storage.directories.directories import Directories
 from storage.directories.directory import LogDirectory
-from storage.errors import is_shortage
+from storage.errors import is_resource_shortage
 from storage.log.log import Log
 from storage.log.replay_limit import REPLAY_WORK_MAX, choose_logs_to_snapshot
 from storage.manager.ageing import ExpiryScheduler
@@ -115,7 +115,7 @@ class Housekeeping:
             threads=self._threads,
             checkpoint_writer=self.checkpoint_writer,
             counts=self.counts,
-            unlink=self._unlink_watched,
+            unlink=self._unlink_in_directory_thread,
         )
         self._checkpoint_due_ms = clock.now_ms() + CHECKPOINT_INTERVAL_MS
         self._snapshot_locks = {directory: asyncio.Lock() for directory in directories.all}
@@ -328,12 +328,14 @@ class Housekeeping:
         ]
         if not changed_logs:
             return True
-        written = await asyncio.to_thread(lambda: [_try_saving_start(log) for log in changed_logs])
+        written = await asyncio.to_thread(
+            lambda: [_try_saving_log_start(log) for log in changed_logs]
+        )
         return all(written)
 
     # Files
 
-    async def _unlink_watched(self, directory: LogDirectory) -> None:
+    async def _unlink_in_directory_thread(self, directory: LogDirectory) -> None:
         await self._threads.run(
             directory, self._unlink_due_files, directory, self._logs_to_visit(directory)
         )
@@ -354,7 +356,7 @@ class Housekeeping:
                 self._vfs.rmtree(folder)
             except OSError as error:
                 _log.error("%s could not be removed: %s", folder, error)
-                if is_shortage(error):
+                if is_resource_shortage(error):
                     self._retired.add(now_ms + CHECKPOINT_INTERVAL_MS, folder)
 
 
@@ -364,7 +366,7 @@ async def _repeat_each_interval(work: Callable[[], Awaitable[None]]) -> None:
         await work()
 
 
-def _try_saving_start(log: Log) -> bool:
+def _try_saving_log_start(log: Log) -> bool:
     try:
         log.write_queued()
     except ProtocolError:

@@ -132,7 +132,7 @@ class NonLogUsage:
         for name in self._vfs.listdir(directory.path):
             path = os.path.join(directory.path, name)
             with contextlib.suppress(OSError):  # a folder may vanish, or be unreadable
-                if path in retired or names.parse_kept(name) is not None:
+                if path in retired or names.parse_kept_folder_name(name) is not None:
                     deleted_bytes += sum(self._file_sizes(path))
                 elif (partition := names.partition_of_set_aside(name)) is not None:
                     folders[path] = known.get(path) or self._read_folder(path, partition)
@@ -154,11 +154,11 @@ class NonLogUsage:
     def _read_folder(self, path: str, partition: int) -> SetAsideFolder:
         sizes = self._file_sizes(path)
         folder = SetAsideFolder(path, sum(sizes), len(sizes))
-        if not path.endswith(names.STRAY_ENDING):
+        if not path.endswith(names.STRAY_FOLDER_SUFFIX):
             return folder
         with contextlib.suppress(DecodeError, NewerFormat):
             topic_id = marks.read_partition_metadata(self._vfs, path)
-            base_offsets = names.offsets_of(self._vfs.listdir(path), names.LOG_SUFFIX)
+            base_offsets = names.offsets_in_file_names(self._vfs.listdir(path), names.LOG_SUFFIX)
             if topic_id and (last_offset := self._last_offset(path, base_offsets)) is not None:
                 folder.key = topic_id, partition
                 folder.base_offset, folder.last_offset = base_offsets[0], last_offset

@@ -136,7 +136,9 @@ class LogManager:
             vfs=vfs,
         )
         self.diverged = DivergedFolders(self.directories, vfs)
-        self.found_topic_ids = self._folders.sample_topic_ids(self.directories, SAMPLED_TOPICS_MAX)
+        self.sampled_topic_ids = self._folders.sample_topic_ids(
+            self.directories, SAMPLED_TOPICS_MAX
+        )
         """Some of the topics whose logs were in the directories at the start."""
 
     @classmethod
@@ -334,7 +336,7 @@ class LogManager:
         disk fails. Nothing is changed then.
         """
         retired = self._folders.rename_with_ending(
-            log.directory, log.topic, log.partition, names.DELETE_ENDING
+            log.directory, log.topic, log.partition, names.DELETE_FOLDER_SUFFIX
         )
         key = (log.topic_id, log.partition)
         high_watermark = self.high_watermark(log)
@@ -404,7 +406,7 @@ class LogManager:
         topic: str,
         partition: int,
         topic_id: Uuid,
-        ending: str = names.DAMAGED_ENDING,
+        ending: str = names.DAMAGED_FOLDER_SUFFIX,
         *,
         accepts_loss: bool = False,
     ) -> str | None:
@@ -426,7 +428,7 @@ class LogManager:
                 self.absent.forget(topic_id, partition, accepts_loss=accepts_loss)
             return None
         if log is not None:
-            if ending == names.DIVERGED_ENDING:
+            if ending == names.DIVERGED_FOLDER_SUFFIX:
                 close_log(log)  # it may be the only copy of its records, so it must be on the disk
             log.abandon("it is set aside")
             log.writes.run()  # waits for a step that is under way
@@ -443,7 +445,7 @@ class LogManager:
         with self._folders_lock:
             path = self._folders.rename_with_ending(directory, topic, partition, ending)
         retry_on_descriptor_shortage(self.vfs.fsync_dir, directory.path)
-        if ending == names.DIVERGED_ENDING:
+        if ending == names.DIVERGED_FOLDER_SUFFIX:
             self.diverged.add(directory, path)
         return path
 
@@ -487,7 +489,7 @@ class LogManager:
         self.unused.close_released()
         for directory in self.directories:
             try:
-                if not self.unused.are_synced(directory):
+                if not self.unused.are_all_synced(directory):
                     synced.discard(directory.path)
             except OSError as error:
                 directory.fail(error)

@@ -106,7 +106,7 @@ class MovingLogs:
                 for topic, partition in self._folders.list_partitions(directory):
                     folder = self._folders.path(directory, topic, partition)
                     if self._vfs.exists(self._marker_path(folder)):
-                        removed += self._resolve_interrupted_move(
+                        removed += self._complete_or_discard_copy(
                             directory, topic, partition, interrupted
                         )
             except OSError as error:
@@ -114,7 +114,7 @@ class MovingLogs:
         self.pending.load(interrupted)
         return removed
 
-    def _resolve_interrupted_move(
+    def _complete_or_discard_copy(
         self, directory: LogDirectory, topic: str, partition: int, interrupted: list[PendingMove]
     ) -> list[str]:
         folder = self._folders.path(directory, topic, partition)
@@ -137,7 +137,11 @@ class MovingLogs:
         if topic_id is not None and elsewhere:
             interrupted.append(PendingMove(topic, topic_id, partition, elsewhere[0], directory))
         _log.warning("the move to %s was interrupted: its unfinished copy is removed", folder)
-        return [self._folders.rename_with_ending(directory, topic, partition, names.DELETE_ENDING)]
+        return [
+            self._folders.rename_with_ending(
+                directory, topic, partition, names.DELETE_FOLDER_SUFFIX
+            )
+        ]
 
     def check_not_unresolved_copy(
         self, directory: LogDirectory, topic: str, partition: int
@@ -206,7 +210,7 @@ class MovingLogs:
         if copy.directory.offline:
             return None  # the next start renames the folder
         return self._folders.rename_with_ending(
-            copy.directory, copy.topic, copy.partition, names.DELETE_ENDING
+            copy.directory, copy.topic, copy.partition, names.DELETE_FOLDER_SUFFIX
         )
 
     def note_complete(self, copy: Log) -> None:

@@ -17,7 +17,14 @@ from storage.config import LogConfig
 from storage.directories.directories import Directories
 from storage.directories.directory import LogDirectory
 from storage.directories.folders import Folders
-from storage.errors import DISK_FULL, DiskFull, NewerFormat, NoFolder, OutOfDescriptors, is_shortage
+from storage.errors import (
+    DISK_FULL,
+    DiskFull,
+    NewerFormat,
+    NoFolder,
+    OutOfDescriptors,
+    is_resource_shortage,
+)
 from storage.log.log import Log
 from storage.manager.absent_logs import AbsentLogs
 from storage.manager.moving import MovingLogs
@@ -146,7 +153,7 @@ class LogOpener:
                 if directory is None:
                     raise DiskFull(f"{topic}-{partition}: {error}") from error
                 raise directory.free_space.refused() from error
-            if is_shortage(error):
+            if is_resource_shortage(error):
                 raise OutOfDescriptors(f"{topic}-{partition}: {error}") from error
             if directory is not None:
                 directory.fail(error)
@@ -227,16 +234,18 @@ class LogOpener:
             key=lambda log: (-1 if log.last_epoch is None else log.last_epoch, log.log_end_offset),
         )
         if not shorter.size_bytes:
-            ending = names.DELETE_ENDING
+            ending = names.DELETE_FOLDER_SUFFIX
         else:
             ending = (
-                names.STRAY_ENDING if _starts_with_log(longer, shorter) else names.DIVERGED_ENDING
+                names.STRAY_FOLDER_SUFFIX
+                if _has_log_as_prefix(longer, shorter)
+                else names.DIVERGED_FOLDER_SUFFIX
             )
         shorter.abandon("another directory has a longer log")
         path = self._rename_away(shorter.directory, first.topic, first.partition, ending)
         self._checkpoints.forget(shorter.key)
         shorter.directory.remove_from_used_logs((shorter.topic_id, shorter.partition))
-        if ending == names.DELETE_ENDING:
+        if ending == names.DELETE_FOLDER_SUFFIX:
             self._retired.add(self._clock.now_ms(), path)
         _log.warning(
             "%s has a longer log than %s: renamed to %s", longer.folder, shorter.folder, path
@@ -263,7 +272,7 @@ class LogOpener:
             self._preferred[topic, partition] = directory
 
 
-def _starts_with_log(longer: Log, shorter: Log) -> bool:
+def _has_log_as_prefix(longer: Log, shorter: Log) -> bool:
     """Whether `shorter` is a prefix of `longer`. Blocks. Returns False if that is uncertain.
 
     Two logs that have the same batch at one offset and leader epoch are equal up to there. So

@@ -29,7 +29,7 @@ from storage import names
 from storage.ballast import with_ballast
 from storage.directories.directory import LogDirectory
 from storage.directories.folders import Folders
-from storage.errors import DISK_FULL, is_shortage
+from storage.errors import DISK_FULL, is_resource_shortage
 from storage.manager.open_logs import PartitionKey
 from storage.vfs import OpenMode, Vfs, replace_file
 
@@ -135,7 +135,7 @@ class PendingMoves:
         try:
             with_ballast(self._vfs, directory.path, write)  # a move may be what frees the disk
         except OSError as error:
-            if error.errno in DISK_FULL or is_shortage(error):
+            if error.errno in DISK_FULL or is_resource_shortage(error):
                 logger.warning("%s was not written: %s", path, error)
                 self._unsaved.add(directory)
             else:

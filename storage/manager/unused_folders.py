@@ -34,7 +34,7 @@ from storage.checkpoints.cache import Checkpoints, LogKey
 from storage.directories import marks
 from storage.directories.directory import LogDirectory, StopState
 from storage.directories.folders import Folders
-from storage.errors import DISK_FULL, NO_DESCRIPTOR, NewerFormat
+from storage.errors import DISK_FULL, OUT_OF_DESCRIPTORS_ERRNOS, NewerFormat
 from storage.log.log import Log
 from storage.manager.open_logs import OpenLogs, PartitionKey, RetiredFolders
 from storage.vfs import Vfs, read_file
@@ -70,7 +70,7 @@ class UnusedFolder:
 
     @property
     def is_kept(self) -> bool:
-        return self.path.endswith(names.KEPT_ENDING)
+        return self.path.endswith(names.KEPT_FOLDER_SUFFIX)
 
 
 class UnusedFolders:
@@ -101,7 +101,7 @@ class UnusedFolders:
         self._clock = clock
         self._vfs = vfs
         self._by_key: dict[PartitionKey, UnusedFolder] = {}
-        """All folders that are kept, or released and closed. After `_index_all`, the other unused
+        """All folders that are kept, or released and closed. After `_index_all_folders`, the other unused
         ones too."""
         self._is_indexed = False
         self._released: dict[PartitionKey, Log] = {}
@@ -112,7 +112,7 @@ class UnusedFolders:
         self._is_synced: dict[PartitionKey, bool] = {}
         """Whether this process could close each log that it has released."""
         for directory in directories:
-            self._run_if_online(directory, self._index_kept, directory)
+            self._run_if_online(directory, self._index_kept_folders, directory)
 
     def problems(self) -> Iterator[Problem]:
         if unreadable := [folder for folder in self.unknown if folder.read_error]:
@@ -167,7 +167,9 @@ class UnusedFolders:
             log.writes.run()
 
     def _rename_deleted(self, log: Log, why: str) -> None:
-        path = self._folders.rename(log.folder, log.topic, log.partition, names.DELETE_ENDING)
+        path = self._folders.rename(
+            log.folder, log.topic, log.partition, names.DELETE_FOLDER_SUFFIX
+        )
         self._checkpoints.forget(log.key)
         log.directory.remove_from_used_logs((log.topic_id, log.partition))
         self._retired.add(self._clock.now_ms() + log.config.file_delete_delay_ms, path)
@@ -196,7 +198,7 @@ class UnusedFolders:
                         self._is_synced[folder.key] = is_synced
                         del self._released[folder.key]
 
-    def are_synced(self, directory: LogDirectory) -> bool:
+    def are_all_synced(self, directory: LogDirectory) -> bool:
         """Whether all unused folders are synced, so that the directory may be marked as cleanly
         stopped.
 
@@ -252,13 +254,13 @@ class UnusedFolders:
         except (FileNotFoundError, NotADirectoryError, NewerFormat):
             return NIL_UUID
 
-    def _index_kept(self, directory: LogDirectory) -> None:
+    def _index_kept_folders(self, directory: LogDirectory) -> None:
         for name in self._vfs.listdir(directory.path):
-            if (parsed := names.parse_kept(name)) is not None:
+            if (parsed := names.parse_kept_folder_name(name)) is not None:
                 folder = UnusedFolder(directory, os.path.join(directory.path, name), *parsed)
                 self._by_key[folder.key] = folder
 
-    def _index_all(self) -> None:
+    def _index_all_folders(self) -> None:
         for directory in self._directories:
             for folder in self._list_unused_in(directory):
                 if not self._logs.is_in_use(folder.key):
@@ -284,7 +286,7 @@ class UnusedFolders:
                     if self._topic_id(self._folders.path(directory, topic, partition)) == topic_id:
                         return False
                 if not self._is_indexed:
-                    self._index_all()
+                    self._index_all_folders()
                 folder = self._by_key.get(key)
                 if folder is not None and self._topic_id(folder.path) == topic_id:
                     return False
@@ -345,7 +347,7 @@ class UnusedFolders:
 
         def rename_for_deletion(folder: UnusedFolder) -> None:
             path = self._folders.rename(
-                folder.path, folder.topic, folder.partition, names.DELETE_ENDING
+                folder.path, folder.topic, folder.partition, names.DELETE_FOLDER_SUFFIX
             )
             self._forget(folder)
             self._retired.add(self._clock.now_ms(), path)
@@ -358,7 +360,7 @@ class UnusedFolders:
 
         def rename_to_stray(folder: UnusedFolder) -> None:
             path = self._folders.rename(
-                folder.path, folder.topic, folder.partition, names.STRAY_ENDING
+                folder.path, folder.topic, folder.partition, names.STRAY_FOLDER_SUFFIX
             )
             self._forget(folder)
             logger.warning("%s is renamed to %s: %s", folder.path, path, why)
@@ -394,7 +396,7 @@ class UnusedFolders:
 
     def _rename_to_kept(self, folder: UnusedFolder) -> None:
         name = names.retired_name(
-            folder.topic, folder.partition, folder.topic_id, names.KEPT_ENDING
+            folder.topic, folder.partition, folder.topic_id, names.KEPT_FOLDER_SUFFIX
         )
         path = os.path.join(folder.directory.path, name)
         with_ballast(self._vfs, os.path.dirname(path), partial(self._vfs.rename, folder.path, path))
@@ -413,7 +415,7 @@ class UnusedFolders:
             if not directory.offline:
                 work(argument)
         except OSError as error:
-            if error.errno in DISK_FULL or error.errno in NO_DESCRIPTOR:
+            if error.errno in DISK_FULL or error.errno in OUT_OF_DESCRIPTORS_ERRNOS:
                 logger.warning("unused folders in %s stay for now: %s", directory.path, error)
             else:
                 directory.fail(error)

@@ -64,9 +64,9 @@ class DeletionLimits(NamedTuple):
     The defaults suit a log without other replicas.
     """
 
-    agreed_offset: int = NEVER
+    removable_below_offset: int = NEVER
     """Expired deletions below this offset may be removed."""
-    overdue_offset: int = 0
+    removable_if_overdue_offset: int = 0
     """Deletions below this offset may also be removed, if they expired at least `wait_ms_max` ago.
     """
     wanted_offset: int = 0
@@ -75,7 +75,7 @@ class DeletionLimits(NamedTuple):
 
 
 NO_REPLICA_LIMITS: Final = DeletionLimits()
-KEEP_ALL: Final = DeletionLimits(agreed_offset=0)
+KEEP_ALL: Final = DeletionLimits(removable_below_offset=0)
 
 
 class CompactionProgress(NamedTuple):
@@ -136,7 +136,7 @@ class Deletions:
         if source.removed_offset > base_offset:
             self.note_removal(min(source.removed_offset, end_offset))
 
-    def note_complete_from(self, log_end_offset: int) -> None:
+    def note_no_deletions_missing_from(self, log_end_offset: int) -> None:
         """Note that the batches which are appended from now on lack no deletion."""
         if log_end_offset < self.removed.end_offset:
             self.inherit(self._new_removal(log_end_offset))

@@ -53,9 +53,9 @@ _ENTRY: Final = struct.Struct(">qq qIIII iI")
 _ENTRY_V2: Final = struct.Struct(_ENTRY.format + "?")
 ENTRY_BYTES: Final = _ENTRY.size
 """The smallest size of a segment's entry."""
-_NONE: Final = -1
+_NO_OFFSET: Final = -1
 _UNKNOWN_CONTENT: Final = SegmentContent(size=-1)
-_UNKNOWN_SUM: Final = TransactionIndexChecksum(size=-2)
+_UNKNOWN_INDEX_CHECKSUM: Final = TransactionIndexChecksum(size=-2)
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,7 +160,7 @@ class Manifest:
             kept[-1] = kept[-1]._replace(end_offset=offset, content=content)
         return self.with_start_lowered(offset).changed(segments=tuple(kept))
 
-    def swapped(self, entry: SegmentEntry) -> Manifest:
+    def with_segments_swapped(self, entry: SegmentEntry) -> Manifest:
         """Return the manifest after `entry` has replaced the segments in its range.
 
         If the replaced segments are not listed yet, the manifest is returned unchanged.
@@ -206,8 +206,8 @@ def encode(manifest: Manifest) -> bytes:
         manifest.trust,
         manifest.is_refilling,
         manifest.gap_offset,
-        _NONE if manifest.replay_offset is None else manifest.replay_offset,
-        *(manifest.pending_swap or (_NONE, _NONE)),
+        _NO_OFFSET if manifest.replay_offset is None else manifest.replay_offset,
+        *(manifest.pending_swap or (_NO_OFFSET, _NO_OFFSET)),
         manifest.deletions is not None,
         *deletions.removed,
         *deletions.pending,
@@ -221,7 +221,10 @@ def encode(manifest: Manifest) -> bytes:
 
 
 def _encode_entry(entry: SegmentEntry) -> bytes:
-    content, transactions = entry.content or _UNKNOWN_CONTENT, entry.transactions or _UNKNOWN_SUM
+    content, transactions = (
+        entry.content or _UNKNOWN_CONTENT,
+        entry.transactions or _UNKNOWN_INDEX_CHECKSUM,
+    )
     offsets = entry.base_offset, entry.end_offset
     return _ENTRY_V2.pack(*offsets, *content[:5], *transactions, content.has_blocks)
 
@@ -264,9 +267,9 @@ def _decode(data: bytes) -> Manifest:
         trust=LogTrust(trust),
         is_refilling=is_refilling,
         gap_offset=gap_offset,
-        replay_offset=None if replay_offset == _NONE else replay_offset,
+        replay_offset=None if replay_offset == _NO_OFFSET else replay_offset,
         damaged_offsets=tuple(offset for (offset,) in damaged),
-        pending_swap=None if swap_base == _NONE else (swap_base, swap_end),
+        pending_swap=None if swap_base == _NO_OFFSET else (swap_base, swap_end),
         deletions=deletions if knows_deletions else None,
         segments=segments,
     )
@@ -282,5 +285,5 @@ def _decode_entries(rows: Iterable[tuple[Any, ...]]) -> Iterable[SegmentEntry]:
             base_offset,
             end_offset,
             None if content == _UNKNOWN_CONTENT else content,
-            None if transactions == _UNKNOWN_SUM else transactions,
+            None if transactions == _UNKNOWN_INDEX_CHECKSUM else transactions,
         )

@@ -51,10 +51,10 @@ logger = logging.getLogger(__name__)
 STATE_FILE: Final = "compaction.state"
 REFILLING_FILE: Final = "refilling"
 _STATE: Final = Struct(">6q")
-_SUM: Final = Struct(">II")
-_SWAPPED_LOG: Final = names.LOG_SUFFIX + names.SWAP_SUFFIX
+_INDEX_CHECKSUM_STRUCT: Final = Struct(">II")
+_LOG_SWAP_SUFFIX: Final = names.LOG_SUFFIX + names.SWAP_SUFFIX
 _MARKER_SUFFIXES: Final = (
-    names.TRANSACTION_SUM_SUFFIX,
+    names.TRANSACTION_CHECKSUM_SUFFIX,
     names.DELETED_START_SUFFIX,
     *names.DAMAGE_SUFFIXES,
     names.GAP_SUFFIX,
@@ -104,14 +104,18 @@ class MarkerFiles:
     def read(self, found: Collection[str], empty: Manifest) -> Manifest:
         """Return `empty` with the facts from the marker files among `found`. Changes no file."""
         found = [name for name in found if is_marker(name)]
-        start_offset = max(names.offsets_of(found, names.DELETED_START_SUFFIX), default=0)
+        start_offset = max(
+            names.offsets_in_file_names(found, names.DELETED_START_SUFFIX), default=0
+        )
         self._written = empty.changed(
             start_offset=start_offset,
             deleted_below=start_offset,
             is_refilling=REFILLING_FILE in found,
-            gap_offset=max(names.offsets_of(found, names.GAP_SUFFIX), default=0),
-            replay_offset=min(names.offsets_of(found, names.REPLAY_SUFFIX), default=None),
-            damaged_offsets=tuple(names.offsets_of(found, names.DAMAGE_SUFFIX)),
+            gap_offset=max(names.offsets_in_file_names(found, names.GAP_SUFFIX), default=0),
+            replay_offset=min(
+                names.offsets_in_file_names(found, names.REPLAY_SUFFIX), default=None
+            ),
+            damaged_offsets=tuple(names.offsets_in_file_names(found, names.DAMAGE_SUFFIX)),
             deletions=self._read_state() if STATE_FILE in found else DeletionState(),
         )
         return self._written
@@ -126,14 +130,16 @@ class MarkerFiles:
             logger.warning("%s is damaged, and is replaced: %s", path, error)
             return None
 
-    def read_sums(self, found: Collection[str]) -> dict[int, TransactionIndexChecksum]:
+    def read_index_checksums(self, found: Collection[str]) -> dict[int, TransactionIndexChecksum]:
         """Return the checksums of the transaction indexes, by base offset."""
-        for base_offset in names.offsets_of(found, names.TRANSACTION_SUM_SUFFIX):
-            file = self._vfs.open(self._sum_path(base_offset), OpenMode.READ)
-            data = read_pages(file, min(file.size(), _SUM.size + 1), 0)
-            is_whole = len(data) == _SUM.size
+        for base_offset in names.offsets_in_file_names(found, names.TRANSACTION_CHECKSUM_SUFFIX):
+            file = self._vfs.open(self._index_checksum_path(base_offset), OpenMode.READ)
+            data = read_pages(file, min(file.size(), _INDEX_CHECKSUM_STRUCT.size + 1), 0)
+            is_whole = len(data) == _INDEX_CHECKSUM_STRUCT.size
             self._sums[base_offset] = (
-                TransactionIndexChecksum(*_SUM.unpack(data)) if is_whole else DAMAGED_INDEX_CHECKSUM
+                TransactionIndexChecksum(*_INDEX_CHECKSUM_STRUCT.unpack(data))
+                if is_whole
+                else DAMAGED_INDEX_CHECKSUM
             )
         return dict(self._sums)
 
@@ -149,7 +155,7 @@ class MarkerFiles:
 
     def write(self, manifest: Manifest, *, is_durable: bool) -> bool:
         """Write what has changed. Deletions, checksums and a refill are always made durable."""
-        self._write_sums(manifest)
+        self._write_index_checksums(manifest)
         written = self._written
         if manifest.deletions is not None and manifest.deletions != written.deletions:
             self._write_state(encode_state(manifest.deletions))
@@ -176,22 +182,25 @@ class MarkerFiles:
             self._set_marker(name, False)
         self._written = manifest
 
-    def _write_sums(self, manifest: Manifest) -> None:
+    def _write_index_checksums(self, manifest: Manifest) -> None:
         listed = {entry.base_offset: entry.transactions for entry in manifest.segments}
         self._sums = {base: checksum for base, checksum in self._sums.items() if base in listed}
         has_created = False
         for base_offset, wanted in listed.items():
             if wanted is not None and wanted != self._sums.get(base_offset):
                 has_created |= base_offset not in self._sums
-                self._write_sum(
-                    base_offset, b"" if wanted == DAMAGED_INDEX_CHECKSUM else _SUM.pack(*wanted)
+                self._write_index_checksum(
+                    base_offset,
+                    b""
+                    if wanted == DAMAGED_INDEX_CHECKSUM
+                    else _INDEX_CHECKSUM_STRUCT.pack(*wanted),
                 )
                 self._sums[base_offset] = wanted
         if has_created:
             self._vfs.fsync_dir(self._folder)
 
-    def _write_sum(self, base_offset: int, data: bytes) -> None:
-        file = self._vfs.open(self._sum_path(base_offset), OpenMode.CREATE)
+    def _write_index_checksum(self, base_offset: int, data: bytes) -> None:
+        file = self._vfs.open(self._index_checksum_path(base_offset), OpenMode.CREATE)
         if file.size() != len(data) or file.pwrite(data, 0) < len(data):
             file.truncate(0)
             write_all(file, data)
@@ -253,7 +262,7 @@ class MarkerFiles:
         self.is_staging = True
         if not is_one_file:
             self.stage(entry.base_offset)
-        return lambda manifest: manifest.swapped(entry)
+        return lambda manifest: manifest.with_segments_swapped(entry)
 
     def stage(self, base_offset: int) -> None:
         """Rename the `*.cleaned` files of a segment to `*.swap`."""
@@ -276,9 +285,9 @@ class MarkerFiles:
         Raises DecodeError if a cleaned segment is damaged. Its files are unchanged then.
         """
         staged = [name for name in found if name.endswith(names.SWAP_SUFFIX)]
-        for base_offset in names.offsets_of(staged, _SWAPPED_LOG):
+        for base_offset in names.offsets_in_file_names(staged, _LOG_SWAP_SUFFIX):
             stem = names.segment_name(base_offset)
-            end_offset = self._end_offset(stem + _SWAPPED_LOG)
+            end_offset = self._end_offset(stem + _LOG_SWAP_SUFFIX)
             for suffix in names.VERIFICATION_SUFFIXES:
                 self._unlink(stem + suffix)
             swap.complete(self._vfs, self._folder, base_offset, end_offset, names.SWAP_SUFFIX)
@@ -307,8 +316,8 @@ class MarkerFiles:
         if self._vfs.exists(path := self._path(name)):
             self._vfs.unlink(path)
 
-    def _sum_path(self, base_offset: int) -> str:
-        return self._path(names.segment_name(base_offset) + names.TRANSACTION_SUM_SUFFIX)
+    def _index_checksum_path(self, base_offset: int) -> str:
+        return self._path(names.segment_name(base_offset) + names.TRANSACTION_CHECKSUM_SUFFIX)
 
     def _path(self, name: str) -> str:
         return os.path.join(self._folder, name)
@@ -350,7 +359,7 @@ def explain_marker(name: str, found: Collection[str]) -> str | None:
     stem, suffix = os.path.splitext(name)
     if suffix != names.SWAP_SUFFIX:
         return _MARKER_EXPLANATIONS.get(suffix if "." in name else name)
-    if stem.partition(".")[0] + _SWAPPED_LOG in found:
+    if stem.partition(".")[0] + _LOG_SWAP_SUFFIX in found:
         return "a finished file of a compaction; the next start puts it in place"
     return "a file of an interrupted compaction; removed at the next start"
 

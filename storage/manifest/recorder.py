@@ -85,7 +85,7 @@ class ManifestRecorder:
     @property
     def is_dirty(self) -> bool:
         """Whether `commit` has something to do."""
-        return self.manifest is not self._committed or self._is_import_due
+        return self.manifest is not self._committed or self._should_import_marker_files
 
     @property
     def is_start_saved(self) -> bool:
@@ -104,7 +104,7 @@ class ManifestRecorder:
         return self._store.has_pending_start_marker
 
     @property
-    def _is_import_due(self) -> bool:
+    def _should_import_marker_files(self) -> bool:
         return not self.has_manifest and not self._store.is_staging and self._may_import()
 
     def cached(self, start_offset: int, deleted_below: int, trust: LogTrust) -> bytes | None:
@@ -238,7 +238,7 @@ class ManifestRecorder:
         with self._lock:
             if self._is_closed or self._store.is_staging or not self.is_dirty:
                 return
-            if not (self._is_import_due and self._import_marker_files()):
+            if not (self._should_import_marker_files and self._import_marker_files()):
                 self._write(self._store, is_durable=is_durable)
 
     def _write(self, store: ManifestStore, *, is_durable: bool) -> None:

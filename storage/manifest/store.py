@@ -102,7 +102,7 @@ class FileStore:
     def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool) -> ManifestEdit:
         self._vfs.fsync_dir(self._folder)
         pending = entry.base_offset, entry.end_offset
-        return lambda manifest: manifest.swapped(entry).changed(pending_swap=pending)
+        return lambda manifest: manifest.with_segments_swapped(entry).changed(pending_swap=pending)
 
     def finish_swap(self, base_offset: int) -> ManifestEdit:
         swap.install(self._vfs, os.path.join(self._folder, names.segment_name(base_offset)))

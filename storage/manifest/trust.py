@@ -13,7 +13,7 @@ class LogTrust(IntEnum):
     """How far a log can be trusted. A later member is worse. The value is stored in the manifest.
 
     A replica whose log is not SOUND leaves the ISR and the ELR, if the partition has other
-    replicas. `ManifestFacts.note_compared` makes the log SOUND again.
+    replicas. `ManifestUpdater.note_log_matches_leader` makes the log SOUND again.
     """
 
     SOUND = 0

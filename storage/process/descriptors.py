@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Final, TypeVarTuple
 
-from storage.errors import NO_DESCRIPTOR
+from storage.errors import OUT_OF_DESCRIPTORS_ERRNOS
 
 Arguments = TypeVarTuple("Arguments")
 
@@ -26,7 +26,7 @@ def retry_on_descriptor_shortage(
         try:
             step(*arguments)
         except OSError as error:
-            if error.errno not in NO_DESCRIPTOR:
+            if error.errno not in OUT_OF_DESCRIPTORS_ERRNOS:
                 raise
             time.sleep(RETRY_PAUSE_MS / 1000)
         else:

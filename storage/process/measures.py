@@ -66,8 +66,8 @@ class ErrorCounts:
             self.on_error(api_key, error_code, subject)
 
 
-PERIOD_SECONDS = 0.1
-WARN_MS = 500.0
+LOOP_LAG_SAMPLE_SECONDS = 0.1
+LOOP_LAG_WARNING_MS = 500.0
 
 
 class LoopLag:
@@ -80,14 +80,14 @@ class LoopLag:
         self.worst_ms = 0.0
         self.durations = DurationHistogram()
         self.stalls = 0
-        """How often the lag was WARN_MS or more."""
+        """How often the lag was LOOP_LAG_WARNING_MS or more."""
 
     def note(self, lag_ms: float) -> None:
         """Count one measurement, and log a long stall."""
         self.last_ms = lag_ms
         self.worst_ms = max(self.worst_ms, lag_ms)
         self.durations.note(int(lag_ms * 1e6))
-        if lag_ms >= WARN_MS:
+        if lag_ms >= LOOP_LAG_WARNING_MS:
             self.stalls += 1
             logger.warning("the event loop stood still for %.0f ms", lag_ms)
 
@@ -95,6 +95,6 @@ class LoopLag:
         """Measure until cancelled."""
         loop = asyncio.get_running_loop()
         while True:
-            due = loop.time() + PERIOD_SECONDS
-            await asyncio.sleep(PERIOD_SECONDS)
+            due = loop.time() + LOOP_LAG_SAMPLE_SECONDS
+            await asyncio.sleep(LOOP_LAG_SAMPLE_SECONDS)
             self.note(max(0.0, (loop.time() - due) * 1000.0))

@@ -45,7 +45,7 @@ class BufferKind(Enum):
     WRITE_BACK = auto()
 
 
-DIVISORS: Final = {
+LIMIT_DIVISOR_BY_KIND: Final = {
     BufferKind.CONNECTIONS: 2,
     BufferKind.SOCKETS: 4,
     BufferKind.RECEIVE_BUFFERS: 64,
@@ -88,20 +88,20 @@ class MemoryBudget:
 
     def bytes_for(self, use: BufferKind, at_most: int = UNLIMITED) -> int:
         """Return the memory limit for one kind of buffer, which never exceeds `at_most`."""
-        return min(at_most, self.limit_bytes // DIVISORS[use])
+        return min(at_most, self.limit_bytes // LIMIT_DIVISOR_BY_KIND[use])
 
-    def count_for(self, use: BufferKind, bytes_each: int, at_most: int = UNLIMITED) -> int:
+    def item_limit_for(self, use: BufferKind, bytes_each: int, at_most: int = UNLIMITED) -> int:
         """Return how many items of `bytes_each` fit into the bound. The result is at least one."""
         return min(at_most, max(1, self.bytes_for(use) // bytes_each))
 
-    def limit_to_free(self, bytes_max: int) -> int:
+    def cap_by_free_memory(self, bytes_max: int) -> int:
         """Return `bytes_max`, lowered if little memory is free.
 
         This limits buffers that could fill up between two measurements.
         """
         return min(bytes_max, max(self.free_bytes // 4, _IN_FLIGHT_BYTES_MIN))
 
-    def check_growth(self, what: str) -> None:
+    def check_may_add_state(self, what: str) -> None:
         """Raise a retriable error if memory is short. Call this before a coordinator adds state.
 
         `what` names the kind of state in the error message.

@@ -18,8 +18,8 @@ from typing import Final
 
 from ottla.core.system.operating_system import PROCESS_FOLDER
 
-_PROCESSES: Final = Path(PROCESS_FOLDER)
-_OWN_PROCESS: Final = _PROCESSES / "self"
+_PROC_PATH: Final = Path(PROCESS_FOLDER)
+_PROC_SELF_PATH: Final = _PROC_PATH / "self"
 _NO_LIMIT: Final = 1 << 60
 """cgroup version 1 reports "no limit" as a number above this.
 
@@ -64,7 +64,7 @@ class Cgroup:
         return int(text) if text.isdigit() else 0
 
 
-def cgroups_of(process: Path = _OWN_PROCESS, controller: str = "memory") -> Iterator[Cgroup]:
+def cgroups_of(process: Path = _PROC_SELF_PATH, controller: str = "memory") -> Iterator[Cgroup]:
     """Return the cgroup of a process, and then its parents as far as they are visible."""
     return iter(_cgroups(_read(f"{process}/cgroup"), _read(f"{process}/mountinfo"), controller))
 
@@ -88,7 +88,7 @@ def _cgroups(memberships: str, mount_table: str, controller: str) -> tuple[Cgrou
     return tuple(cgroups)
 
 
-def limiting_cgroup(process: Path = _OWN_PROCESS) -> tuple[Cgroup, int] | None:
+def limiting_cgroup(process: Path = _PROC_SELF_PATH) -> tuple[Cgroup, int] | None:
     """Return the cgroup with the lowest limit, and that limit.
 
     If limits are equal, the outermost cgroup is chosen, since it is the fullest.
@@ -99,7 +99,7 @@ def limiting_cgroup(process: Path = _OWN_PROCESS) -> tuple[Cgroup, int] | None:
 
 def process_bytes(pid: int) -> int:
     """Return the resident memory of a process without mapped files, or 0 if it has ended."""
-    pages = _read(f"{_PROCESSES}/{pid}/statm").split()
+    pages = _read(f"{_PROC_PATH}/{pid}/statm").split()
     if not pages:
         return 0
     resident_pages, shared_pages = int(pages[1]), int(pages[2])
@@ -110,7 +110,7 @@ def descendants(pid: int) -> list[int]:
     """Return the children of all threads of a process, and all their descendants."""
     pids: list[int] = []
     with contextlib.suppress(OSError):
-        threads = f"{_PROCESSES}/{pid}/task"
+        threads = f"{_PROC_PATH}/{pid}/task"
         for thread in os.listdir(threads):
             for child in map(int, _read(f"{threads}/{thread}/children").split()):
                 pids += [child, *descendants(child)]
@@ -120,7 +120,7 @@ def descendants(pid: int) -> list[int]:
 def prefer_to_kill(pid: int) -> None:
     """Ask the kernel to kill this process first when memory runs out."""
     with contextlib.suppress(OSError):
-        (_PROCESSES / f"{pid}/oom_score_adj").write_bytes(b"1000")
+        (_PROC_PATH / f"{pid}/oom_score_adj").write_bytes(b"1000")
 
 
 def _read(path: str) -> str:

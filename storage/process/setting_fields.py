@@ -29,9 +29,9 @@ from typing import Any, Final
 from ottla.core.configs.broker_configs import CLUSTER_WIDE_ONLY
 from ottla.core.configs.config_spec import ConfigSpec, ConfigType
 
-SETTING: Final = "ottla.setting"
+SETTING_METADATA_KEY: Final = "ottla.setting"
 """Key of a field's metadata: the SettingSpec that the field declares."""
-VALUE_OF: Final = "ottla.value_of"
+VALUE_OF_METADATA_KEY: Final = "ottla.value_of"
 """Key of a field's metadata: the name of the setting whose value the field receives."""
 TOPIC_DEFAULTS_FIELD: Final = "ottla.topic_defaults"
 """Key of a field's metadata: the field receives the defaults of topics."""
@@ -39,7 +39,7 @@ LISTENER_VALUES_FIELD: Final = "ottla.listener_values"
 """Key of a field's metadata: the field receives the settings that are overridden per listener."""
 EXPLICIT_NAMES_FIELD: Final = "ottla.given"
 """Key of a field's metadata: the field receives the names of the settings that were set."""
-SECTION: Final = "ottla.section"
+SECTION_METADATA_KEY: Final = "ottla.section"
 """Key of a field's metadata: `role` and `needs` for the settings of the class that it holds."""
 LISTENER_PREFIX: Final = "listener.name."
 """``listener.name.NAME.ssl.key.location`` is the value of ``ssl.key.location`` for one listener."""
@@ -47,7 +47,7 @@ LISTENER_PREFIX: Final = "listener.name."
 BROKER_ROLE: Final = "broker"
 CONTROLLER_ROLE: Final = "controller"
 ANY_ROLE: Final = ""
-NEEDS_NOTHING: Final = ""
+NO_PREREQUISITE: Final = ""
 TLS_LISTENER: Final = "a listener with TLS"
 SASL_LISTENER: Final = "a listener with SASL"
 OAUTH_LISTENER: Final = "a listener with OAUTHBEARER in sasl.enabled.mechanisms"
@@ -93,7 +93,7 @@ class SettingSpec:
     applies.
 
     It is the name of a setting that must be true or have a value, a kind of listener, or
-    NEEDS_NOTHING.
+    NO_PREREQUISITE.
     """
 
 
@@ -134,7 +134,7 @@ def setting(
         role=role,
         needs=needs,
     )
-    metadata = {SETTING: spec, VALUE_OF: name}
+    metadata = {SETTING_METADATA_KEY: spec, VALUE_OF_METADATA_KEY: name}
     return dataclasses.field(default=default, repr=not secret, metadata=metadata)
 
 
@@ -145,7 +145,9 @@ def section(
 
     `default` is that class, if the field is optional.
     """
-    return dataclasses.field(default_factory=default, metadata={SECTION: (role, needs)})
+    return dataclasses.field(
+        default_factory=default, metadata={SECTION_METADATA_KEY: (role, needs)}
+    )
 
 
 def run_time_setting(
@@ -176,15 +178,17 @@ def run_time_setting(
         role=role,
         needs=needs,
     )
-    return dataclasses.field(default=default, metadata={SETTING: spec, VALUE_OF: config.name})
+    return dataclasses.field(
+        default=default, metadata={SETTING_METADATA_KEY: spec, VALUE_OF_METADATA_KEY: config.name}
+    )
 
 
-def value_of(name: str, default: Any = dataclasses.MISSING) -> Any:
+def value_of_setting(name: str, default: Any = dataclasses.MISSING) -> Any:
     """Return a field that receives the value of a setting which another package declares.
 
     `default` applies only to an object that is not read from settings.
     """
-    return dataclasses.field(default=default, metadata={VALUE_OF: name})
+    return dataclasses.field(default=default, metadata={VALUE_OF_METADATA_KEY: name})
 
 
 def topic_defaults_of_node() -> Any:

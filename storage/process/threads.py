@@ -1,8 +1,8 @@
 """Reads and decompresses batches: small ones on the event loop, and large ones in threads.
 
 The caller passes a `Pace` (slicing/pace.py), which determines what happens with a large batch.
-`SLICED` waits for a thread while other tasks run, `AT_ONCE` does the work directly, and `BriefPace`
-raises TooLong.
+`PAUSING_PACE` waits for a thread while other tasks run, `NEVER_PAUSING_PACE` does the work directly, and `BriefPace`
+raises WorkTooLong.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from ottla.record.compression import (
     decompress_to_view,
 )
 from storage.process.memory import MIB, BufferKind, budget
-from storage.process.slicing import SLICED, Pace, wait
+from storage.process.slicing import PAUSING_PACE, Pace, wait
 from storage.vfs import NotCached, run_from_page_cache
 
 T = TypeVar("T")
@@ -37,7 +37,7 @@ which is cheaper than a thread.
 """
 CONCURRENT_DECOMPRESSIONS_MAX: Final = 4
 """How many larger batches are decompressed in memory at a time. The others wait."""
-_USUAL_BYTES_MAX: Final = 17 * MIB
+_DEFAULT_DECOMPRESSED_BYTES_MAX: Final = 17 * MIB
 """A size that covers a decompressed batch of a topic with the default `max.message.bytes`."""
 _BYTES_PER_STEP: Final = 256
 
@@ -51,7 +51,7 @@ _decompression_semaphores: Final[
 def read_bytes(read: Callable[[], T], size: int, pace: Pace) -> T:
     """Call a function that reads `size` bytes of an open file."""
     if size <= INLINE_READ_BYTES_MAX:
-        if pace is not SLICED:
+        if pace is not PAUSING_PACE:
             return read()
         with contextlib.suppress(NotCached):
             return run_from_page_cache(read)
@@ -73,7 +73,7 @@ def decompressed_records(
     if data is not None:
         yield data
     else:
-        with _reserve_memory(bytes_max) if pace is SLICED else contextlib.nullcontext():
+        with _reserve_memory(bytes_max) if pace is PAUSING_PACE else contextlib.nullcontext():
             yield pace.in_thread(codec_pool, lambda: decompress_to_view(packed, codec, bytes_max))
 
 
@@ -81,8 +81,12 @@ def decompressed_records(
 def _reserve_memory(bytes_max: int) -> Iterator[None]:
     """Wait until another large batch may be in memory."""
     loop = asyncio.get_running_loop()
-    size = _USUAL_BYTES_MAX if bytes_max <= _USUAL_BYTES_MAX else DECOMPRESSED_BYTES_MAX
-    count = budget.count_for(BufferKind.DECOMPRESSION, size, CONCURRENT_DECOMPRESSIONS_MAX)
+    size = (
+        _DEFAULT_DECOMPRESSED_BYTES_MAX
+        if bytes_max <= _DEFAULT_DECOMPRESSED_BYTES_MAX
+        else DECOMPRESSED_BYTES_MAX
+    )
+    count = budget.item_limit_for(BufferKind.DECOMPRESSION, size, CONCURRENT_DECOMPRESSIONS_MAX)
     semaphore = _decompression_semaphores.setdefault((loop, count), asyncio.Semaphore(count))
     with contextlib.ExitStack() as undo:
 

@@ -27,7 +27,7 @@ class UnreplayedRange:
 
     base_offset: int
     end_offset: int
-    open_offset: int | None
+    oldest_open_transaction_offset: int | None
     """The first offset of the oldest transaction whose marker may be in the unreadable range.
 
     None if no transaction was open, or if the range cannot contain a marker.

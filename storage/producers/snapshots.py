@@ -21,7 +21,7 @@ from storage.producers.state import ProducerState
 
 _log = logging.getLogger(__name__)
 
-INTERVAL_BYTES = 16 << 20
+SNAPSHOT_INTERVAL_BYTES = 16 << 20
 _INTERVAL_BYTES_PER_PRODUCER = 4096  # keeps snapshots far cheaper than appends
 _KEPT_BELOW_RECOVERY_POINT = 2
 _KEPT_ABOVE_RECOVERY_POINT = 4
@@ -52,7 +52,7 @@ class ProducerSnapshots:
         """
         count = len(producers)
         if not count or self.bytes_since_snapshot <= max(
-            INTERVAL_BYTES, count * _INTERVAL_BYTES_PER_PRODUCER
+            SNAPSHOT_INTERVAL_BYTES, count * _INTERVAL_BYTES_PER_PRODUCER
         ):
             return False
         self.take(producers, offset)

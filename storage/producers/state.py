@@ -46,15 +46,15 @@ DERIVED_ID_MIN = 1 << 62
 DERIVED_PRODUCERS_MAX = 10_000
 _SEQUENCE_MAX = 2**31 - 1
 _EPOCH_MAX = 2**15 - 1
-_NONE = -1
+_NO_VALUE = -1
 _ENCODED_PER_STEP = 1_000
 
 _VERSION = 1
 _SNAPSHOT_HEADER = Struct(">BI")
-_PRODUCER = Struct(">qhiqqB")
+_PRODUCER_STRUCT = Struct(">qhiqqB")
 _BATCH = Struct(">iiqqq")
-_COUNT = Struct(">I")
-_DECIDED = Struct(">qq")
+_COUNT_STRUCT = Struct(">I")
+_ENDED_TRANSACTION_STRUCT = Struct(">qq")
 
 _batch_metadata = attrgetter("base_sequence", "last_offset_delta", "base_offset", "max_timestamp")
 
@@ -83,7 +83,7 @@ class Producer:
 
     def __init__(self, producer_epoch: int, seen_ms: int) -> None:
         self.producer_epoch = producer_epoch
-        self.coordinator_epoch = _NONE
+        self.coordinator_epoch = _NO_VALUE
         self.seen_ms = seen_ms
         self.transaction_first_offset: int | None = None
         self.batch_metadata: tuple[tuple[int, int, int, int], ...] = ()
@@ -102,7 +102,7 @@ class Producer:
     def last_sequence(self) -> int:
         """Return the newest batch's last sequence, or -1 before the first batch of an epoch."""
         if not self.batch_metadata:
-            return _NONE
+            return _NO_VALUE
         first, delta, _, _ = self.batch_metadata[-1]
         return (first + delta) & _SEQUENCE_MAX
 
@@ -114,7 +114,7 @@ class Producer:
         _, delta, offset, _ = self.batch_metadata[-1]
         return offset + delta
 
-    def has_passed(self, header: BatchHeader) -> bool:
+    def has_appended_sequence(self, header: BatchHeader) -> bool:
         """Whether the producer has already appended this batch's first sequence, or a later one."""
         if not self.batch_metadata or header.producer_epoch != self.producer_epoch:
             return False
@@ -131,7 +131,7 @@ class ProducerState:
 
     __slots__ = (
         "_changed_while_encoding",
-        "_derived_ids",
+        "_derived_and_mirrored_ids",
         "_ended_transactions",
         "_open",
         "_producers",
@@ -141,7 +141,7 @@ class ProducerState:
     def __init__(self) -> None:
         self._producers: dict[int, Producer] = {}
         # Derived and mirrored producer ids, the least recently active first.
-        self._derived_ids: OrderedDict[int, None] = OrderedDict()
+        self._derived_and_mirrored_ids: OrderedDict[int, None] = OrderedDict()
         self._open: dict[int, int] = {}  # producer id -> first offset, ascending by offset
         # (first offset, marker offset) of transactions that ended, until the marker is committed.
         # Both offsets ascend.
@@ -191,7 +191,7 @@ class ProducerState:
         first = header.base_sequence
         if header.producer_epoch < producer.producer_epoch:
             raise _stale_epoch_error(header.producer_id, header.producer_epoch, producer)
-        if first == _NONE or is_coordinators:
+        if first == _NO_VALUE or is_coordinators:
             return None
         if header.producer_epoch != producer.producer_epoch:
             if first != 0:
@@ -257,7 +257,7 @@ class ProducerState:
         producer.seen_ms = seen_ms
         if self._changed_while_encoding is not None:
             self._changed_while_encoding[header.producer_id] = producer
-        if header.base_sequence != _NONE:
+        if header.base_sequence != _NO_VALUE:
             producer.batch_metadata = (
                 *producer.batch_metadata[1 - BATCHES_KEPT :],
                 _batch_metadata(header),
@@ -267,18 +267,18 @@ class ProducerState:
             self._open[header.producer_id] = header.base_offset
             self.has_transactions = True
         if header.producer_id >= MIRRORED_ID_MIN:
-            self._note_derived(header.producer_id)
+            self._note_derived_producer_id(header.producer_id)
 
     def _begin_epoch(self, producer_id: int, producer_epoch: int) -> Producer:
         producer = self._producers.setdefault(producer_id, Producer(producer_epoch, 0))
         producer.producer_epoch, producer.batch_metadata = producer_epoch, ()
         return producer
 
-    def _note_derived(self, producer_id: int) -> None:
-        self._derived_ids[producer_id] = None
-        self._derived_ids.move_to_end(producer_id)
-        if len(self._derived_ids) > DERIVED_PRODUCERS_MAX:
-            oldest, _ = self._derived_ids.popitem(last=False)
+    def _note_derived_producer_id(self, producer_id: int) -> None:
+        self._derived_and_mirrored_ids[producer_id] = None
+        self._derived_and_mirrored_ids.move_to_end(producer_id)
+        if len(self._derived_and_mirrored_ids) > DERIVED_PRODUCERS_MAX:
+            oldest, _ = self._derived_and_mirrored_ids.popitem(last=False)
             if oldest not in self._open:
                 del self._producers[oldest]
 
@@ -305,10 +305,10 @@ class ProducerState:
         if first_offset is not None:
             producer.transaction_first_offset = None
             del self._open[producer_id]
-            self._note_decided(first_offset, marker_offset)
+            self._note_ended_transaction(first_offset, marker_offset)
         return first_offset
 
-    def _note_decided(self, first_offset: int, marker_offset: int) -> None:
+    def _note_ended_transaction(self, first_offset: int, marker_offset: int) -> None:
         decided = self._ended_transactions
         # Drop the entries that began after this transaction. They also ended before it, so none of
         # them can ever be the oldest undecided transaction.
@@ -377,7 +377,7 @@ class ProducerState:
     def forget(self, producer_id: int) -> None:
         """Forget a producer that has no open transaction."""
         del self._producers[producer_id]
-        self._derived_ids.pop(producer_id, None)
+        self._derived_and_mirrored_ids.pop(producer_id, None)
 
     def encode(self) -> bytes:
         """Return a snapshot in the format that the module's docstring describes."""
@@ -402,9 +402,9 @@ class ProducerState:
         yield self._assemble_snapshot(len(ids) + len(changed), [*parts, _encode(changed.items())])
 
     def _assemble_snapshot(self, count: int, entries: list[bytearray]) -> bytes:
-        decided = [_DECIDED.pack(*pair) for pair in self._ended_transactions]
+        decided = [_ENDED_TRANSACTION_STRUCT.pack(*pair) for pair in self._ended_transactions]
         head = _SNAPSHOT_HEADER.pack(_VERSION, count)
-        return b"".join([head, *entries, _COUNT.pack(len(decided)), *decided])
+        return b"".join([head, *entries, _COUNT_STRUCT.pack(len(decided)), *decided])
 
     @classmethod
     def decode(cls, data: bytes) -> ProducerState:
@@ -423,9 +423,9 @@ class ProducerState:
         position = _SNAPSHOT_HEADER.size
         for _ in range(count):
             producer_id, producer_epoch, coordinator_epoch, seen_ms, first_offset, batch_count = (
-                _PRODUCER.unpack_from(data, position)
+                _PRODUCER_STRUCT.unpack_from(data, position)
             )
-            position += _PRODUCER.size
+            position += _PRODUCER_STRUCT.size
             producer = state._producers[producer_id] = Producer(producer_epoch, seen_ms)
             producer.coordinator_epoch = coordinator_epoch
             if first_offset >= 0:
@@ -440,13 +440,15 @@ class ProducerState:
             for producer_id, producer in state._producers.items()
             if producer_id >= MIRRORED_ID_MIN and producer.batch_metadata
         ]
-        state._derived_ids = OrderedDict((producer_id, None) for _, producer_id in sorted(derived))
-        (decided_count,) = _COUNT.unpack_from(data, position)
-        position += _COUNT.size
+        state._derived_and_mirrored_ids = OrderedDict(
+            (producer_id, None) for _, producer_id in sorted(derived)
+        )
+        (decided_count,) = _COUNT_STRUCT.unpack_from(data, position)
+        position += _COUNT_STRUCT.size
         for _ in range(decided_count):
-            first_offset, marker_offset = _DECIDED.unpack_from(data, position)
-            state._note_decided(first_offset, marker_offset)
-            position += _DECIDED.size
+            first_offset, marker_offset = _ENDED_TRANSACTION_STRUCT.unpack_from(data, position)
+            state._note_ended_transaction(first_offset, marker_offset)
+            position += _ENDED_TRANSACTION_STRUCT.size
         if position != len(data):
             raise DecodeError("bytes are left over after a producer snapshot")
         state.has_transactions = bool(state._ended_transactions or state._open)
@@ -468,12 +470,12 @@ def _encode(producers: Iterable[tuple[int, Producer]]) -> bytearray:
     out = bytearray()
     for producer_id, producer in producers:
         first_offset = producer.transaction_first_offset
-        out += _PRODUCER.pack(
+        out += _PRODUCER_STRUCT.pack(
             producer_id,
             producer.producer_epoch,
             producer.coordinator_epoch,
             producer.seen_ms,
-            _NONE if first_offset is None else first_offset,
+            _NO_VALUE if first_offset is None else first_offset,
             len(producer.batch_metadata),
         )
         for first, delta, offset, timestamp in producer.batch_metadata:

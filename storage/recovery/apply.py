@@ -107,7 +107,7 @@ def recover_log(
         else None,
     )
     survey = take_survey(vfs, folder, circumstances, found=file_names, file=file, markers=markers)
-    for base_offset in names.offsets_of(file_names, names.TRANSACTION_INDEX_SUFFIX):
+    for base_offset in names.offsets_in_file_names(file_names, names.TRANSACTION_INDEX_SUFFIX):
         path = _path(folder, base_offset, names.TRANSACTION_INDEX_SUFFIX)
         refuse_newer_format(vfs, path, survey.transaction_sums.get(base_offset))
     judgement = judge(survey)

@@ -45,7 +45,7 @@ class EpochCollector:
         self._last_read: BatchHeader | None = None
         """The intact batches that this start has read first and last."""
 
-    def note_walked(self, walked: WalkedTail) -> None:
+    def note_walked_tail(self, walked: WalkedTail) -> None:
         """Note batches below the recovery point, whose epochs the checkpoint has."""
         self._first_read = self._first_read or walked.first
         self._last_read = walked.last or self._last_read
@@ -89,34 +89,36 @@ class EpochCollector:
         log_end_offset = segments[-1].next_offset
         self.cache.truncate_to(log_end_offset)
         walks = []
-        if not self._confirms(self._first_read, log_start_offset):
+        if not self._batch_confirms_epoch_at(self._first_read, log_start_offset):
             walks.append(_iter_batches_from(segments, log_start_offset))
-        if not self._confirms(self._last_read, log_end_offset - 1):
+        if not self._batch_confirms_epoch_at(self._last_read, log_end_offset - 1):
             walks.append(_iter_batches_reversed(segments))
         suspects = []
         for headers in walks:
             first = next(headers, None)
-            if first is None or self._agrees(first):
+            if first is None or self._matches_epoch_cache(first):
                 continue
             second = next(headers, None)
             if self.cache.epoch_at(first.base_offset) is None or not (
-                second is None or second.next_offset <= log_start_offset or self._agrees(second)
+                second is None
+                or second.next_offset <= log_start_offset
+                or self._matches_epoch_cache(second)
             ):
                 self._rebuild(segments)
                 break
             suspects.append(first.base_offset)
         return suspects
 
-    def _confirms(self, header: BatchHeader | None, offset: int) -> bool:
+    def _batch_confirms_epoch_at(self, header: BatchHeader | None, offset: int) -> bool:
         """Whether this batch contains `offset` and agrees with the epochs.
 
         If so, the batch need not be read again.
         """
         if header is None or not header.base_offset <= offset < header.next_offset:
             return False
-        return self._agrees(header)
+        return self._matches_epoch_cache(header)
 
-    def _agrees(self, header: BatchHeader) -> bool:
+    def _matches_epoch_cache(self, header: BatchHeader) -> bool:
         cached_epoch = self.cache.epoch_at(header.base_offset)
         return (-1 if cached_epoch is None else cached_epoch) == header.leader_epoch
 

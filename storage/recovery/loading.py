@@ -248,6 +248,6 @@ class SegmentLoader:
             return False
         if segment.next_offset != epochs.recovery_point:
             return False
-        epochs.note_walked(walked)
+        epochs.note_walked_tail(walked)
         segment.transactions.load(segment.base_offset, epochs.recovery_point)
         return True

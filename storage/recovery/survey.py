@@ -121,7 +121,9 @@ def take_survey(
     found = vfs.listdir(folder) if found is None else found
     from_file = None
     if names.MANIFEST in found:
-        from_file = _if_for_this_log((file or ManifestFile(vfs, folder)).read(), circumstances)
+        from_file = _manifest_if_ids_match(
+            (file or ManifestFile(vfs, folder)).read(), circumstances
+        )
     copy = _decode_copy(circumstances)
     if copy is not None and copy.generation > (from_file.generation if from_file else 0):
         record, source, sums = copy, ManifestSource.COPY, _transaction_index_sums(copy)
@@ -137,7 +139,7 @@ def take_survey(
         record, source, sums = (
             markers.read(found, empty),
             ManifestSource.MARKERS,
-            markers.read_sums(found),
+            markers.read_index_checksums(found),
         )
     paths = {
         base_offset: os.path.join(folder, name)
@@ -159,7 +161,9 @@ def _transaction_index_sums(manifest: Manifest) -> dict[int, TransactionIndexChe
     }
 
 
-def _if_for_this_log(manifest: Manifest | None, circumstances: RecoveryContext) -> Manifest | None:
+def _manifest_if_ids_match(
+    manifest: Manifest | None, circumstances: RecoveryContext
+) -> Manifest | None:
     expected_ids = circumstances.topic_id, circumstances.partition
     return (
         manifest if manifest and (manifest.topic_id, manifest.partition) == expected_ids else None
@@ -169,7 +173,7 @@ def _if_for_this_log(manifest: Manifest | None, circumstances: RecoveryContext) 
 def _decode_copy(circumstances: RecoveryContext) -> Manifest | None:
     if circumstances.cached is not None:
         with contextlib.suppress(DecodeError):
-            return _if_for_this_log(decode(circumstances.cached), circumstances)
+            return _manifest_if_ids_match(decode(circumstances.cached), circumstances)
     return None
 
 

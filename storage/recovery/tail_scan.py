@@ -114,7 +114,7 @@ class TailScan:
             raise EndMissing(os.path.dirname(segment.path), what, self.synced_offset)
         self.scanned_bytes += segment.size - synced_bytes
         if rewrites:
-            _write_again(segment.file, synced_bytes, segment.size)
+            _rewrite_range_for_sync(segment.file, synced_bytes, segment.size)
         if later and segment.next_offset != later[0]:
             self._set_later_segments_aside(segment, later)
         suffix = names.CUT_SUFFIX if verdict is Verdict.UNPROVEN else names.TORN_SUFFIX
@@ -133,7 +133,7 @@ class TailScan:
         segment.transactions.load(segment.base_offset, recovery_point)
         segment.size, segment.next_offset = 0, segment.base_offset
         if checkpoint and segment.base_offset < checkpoint.index_point <= recovery_point:
-            self.epochs.note_walked(resume_indexes(segment, size, checkpoint.index_point))
+            self.epochs.note_walked_tail(resume_indexes(segment, size, checkpoint.index_point))
             self.replayer.replay_segment(segment)
         segment.checksums.expect(None if segment.size else NO_BATCHES, segment.next_offset)
 
@@ -328,7 +328,7 @@ def cut_off(segment: Segment, size: int, keeper: CutFileWriter, suffix: str) -> 
     segment.dirty = True
 
 
-def _write_again(file: VfsFile, start: int, end: int) -> None:
+def _rewrite_range_for_sync(file: VfsFile, start: int, end: int) -> None:
     """Read a range of the file, and write the same bytes again.
 
     The kernel counts pages whose sync failed as clean, so a later sync would skip them.

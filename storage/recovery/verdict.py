@@ -39,7 +39,7 @@ from storage.segments.checked_batches import Damage
 from storage.segments.entries import SegmentEntry
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
 
-_BATCH_OFFSETS_MAX: Final = 1 << 20  # librdkafka's limit is a million records in a batch
+_OFFSETS_PER_BATCH_MAX: Final = 1 << 20  # librdkafka's limit is a million records in a batch
 
 
 class Verdict(Enum):
@@ -123,7 +123,7 @@ def _judge_files(survey: FolderSurvey) -> Judgement:
     if circumstances.compacts and (may_be_outdated or is_lost):
         manifest = manifest.changed(deletions=None)
     recovery_point = circumstances.checkpoint.recovery_point if circumstances.checkpoint else 0
-    synced_offset = max(recovery_point, _end_of_listed(survey, manifest, findings))
+    synced_offset = max(recovery_point, _end_offset_of_listed_segments(survey, manifest, findings))
     stays_closed = _is_end_missing(survey, manifest, findings, synced_offset)
     return Judgement(manifest.changed(trust=trust), findings, synced_offset, stays_closed)
 
@@ -225,7 +225,7 @@ def _judge_missing_start(survey: FolderSurvey, manifest: Manifest) -> Iterator[F
     checkpoint = circumstances.checkpoint
     if circumstances.is_replicated and checkpoint and first <= checkpoint.recovery_point:
         # The log start may lie inside a batch, and a repair writes whole batches.
-        for base in range(max(0, start - _BATCH_OFFSETS_MAX), first, RELATIVE_OFFSET_MAX):
+        for base in range(max(0, start - _OFFSETS_PER_BATCH_MAX), first, RELATIVE_OFFSET_MAX):
             end = min(base + RELATIVE_OFFSET_MAX, first)
             yield Finding(Verdict.MISSING, base, end, "the first segments were removed")
     else:
@@ -336,7 +336,9 @@ def _trust_from_findings(
     return LogTrust.SOUND
 
 
-def _end_of_listed(survey: FolderSurvey, manifest: Manifest, findings: Sequence[Finding]) -> int:
+def _end_offset_of_listed_segments(
+    survey: FolderSurvey, manifest: Manifest, findings: Sequence[Finding]
+) -> int:
     """Return the end offset of the listed segments.
 
     On the only replica, the damaged range of a missing or foreign last segment reaches to the next

@@ -41,7 +41,7 @@ class DamagedBlocks:
     """The damaged ranges, as far as they lie in these blocks."""
     outside: Sequence[Damage]
     """All other damage of the segment."""
-    differing: Damage
+    mismatching_range: Damage
     """The blocks from the first to the last that differs from its checksum. The batch-by-batch
     check can also mark a batch in an intact block as damaged. Such a batch need not be fetched.
     """
@@ -180,6 +180,8 @@ def _wrong_batches(blocks: DamagedBlocks, proven: bytes) -> Damage:
             wrong.append((offset, header.next_offset, position, position + size))
         offset = header.next_offset
     if not wrong:
-        return blocks.differing
+        return blocks.mismatching_range
     (base_offset, _, position, _), (_, end_offset, _, stop) = wrong[0], wrong[-1]
-    return Damage(base_offset, end_offset, position, stop - position, blocks.differing.reason)
+    return Damage(
+        base_offset, end_offset, position, stop - position, blocks.mismatching_range.reason
+    )

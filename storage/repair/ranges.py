@@ -110,7 +110,7 @@ async def repair(
                 await asyncio.to_thread(_check_file_not_restored, log, segment)
             await asyncio.to_thread(_save_damaged_bytes, log, segment.batches().file, damage)
         if base_offset < log.log_start_offset:
-            if (whole := await _with_deleted_part(log, segment, damage, batches)) is None:
+            if (whole := await _with_filler_below_log_start(log, segment, damage, batches)) is None:
                 return False
             batches = whole
         return await _Repair(log, segment, damage, base_offset, end_offset).run(batches)
@@ -422,7 +422,7 @@ def _build_empty_batches(
     return parts
 
 
-async def _with_deleted_part(
+async def _with_filler_below_log_start(
     log: Log, segment: Segment, damage: Damage, batches: Buffer
 ) -> Buffer | None:
     """Return `batches`, preceded by empty batches for the damaged offsets below the log start.

@@ -49,7 +49,7 @@ def set_aside_folders(
 
 def intact_batches(vfs: Vfs, folder: str, offset: int) -> Iterator[tuple[BatchHeader, bytes]]:
     """Yield the batches that end after `offset` and pass their checks. Raises OSError."""
-    base_offsets = names.offsets_of(vfs.listdir(folder), names.LOG_SUFFIX)
+    base_offsets = names.offsets_in_file_names(vfs.listdir(folder), names.LOG_SUFFIX)
     first = max(bisect_right(base_offsets, offset) - 1, 0)
     for base_offset in base_offsets[first:]:
         path = os.path.join(folder, names.segment_name(base_offset))

@@ -21,7 +21,7 @@ IDLE_LOAD_MAX of a core.
 """
 IDLE_LOAD_MAX: Final = 0.1
 LOAD_WINDOW_MS: Final = 250
-CREDIT_MS_MAX: Final = 20.0
+CPU_CREDIT_MS_MAX: Final = 20.0
 JOB_OVERHEAD_MS: Final = 0.5
 """The approximate time that the event loop spends on one job of a thread."""
 PIECE_CPU_MS: Final = 8.0
@@ -40,7 +40,7 @@ class CpuLimit:
 
     def __init__(self, now_ms: int, process_ms: float) -> None:
         self.spent_ms = 0.0
-        self._credit_ms = CREDIT_MS_MAX
+        self._credit_ms = CPU_CREDIT_MS_MAX
         self._last_refill_ms = now_ms
         # The start of the window for measuring the load, and the CPU time that everything but the
         # scrubber had used by then.
@@ -64,7 +64,7 @@ class CpuLimit:
         if is_requested and self._is_idle:
             share = CPU_SHARE_WHEN_IDLE
         self._credit_ms = min(
-            self._credit_ms + share * (now_ms - self._last_refill_ms), CREDIT_MS_MAX
+            self._credit_ms + share * (now_ms - self._last_refill_ms), CPU_CREDIT_MS_MAX
         )
         self._last_refill_ms = now_ms
         return 0 if self._credit_ms >= 0 else min(1 - self._credit_ms / share, LOAD_WINDOW_MS)

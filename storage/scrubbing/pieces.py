@@ -25,7 +25,7 @@ from storage.vfs import VfsFile, read_uncached
 
 CACHED_RANGE_BYTES_MAX: Final = 4 << 20
 
-InThread: TypeAlias = Callable[[Callable[[], Any]], Awaitable[Any]]
+ThreadRunner: TypeAlias = Callable[[Callable[[], Any]], Awaitable[Any]]
 
 
 class ScrubbedPiece(NamedTuple):
@@ -39,7 +39,7 @@ async def scrub_piece(
     log: Log,
     offset: int,
     piece_bytes: int,
-    in_thread: InThread,
+    in_thread: ThreadRunner,
 ) -> ScrubbedPiece:
     """Check about `piece_bytes` from `offset` on, and record any damage in the log.
 
@@ -58,7 +58,7 @@ async def scrub_piece(
     return ScrubbedPiece(next_offset, size, sum(reads))
 
 
-async def scrub_folder(log: Log, is_ours: Callable[[], bool], in_thread: InThread) -> list[str]:
+async def scrub_folder(log: Log, is_ours: Callable[[], bool], in_thread: ThreadRunner) -> list[str]:
     """Rewrite a log's damaged metadata files, and the files of its detached segments.
 
     Returns their paths. `is_ours` blocks, and returns whether the folder may still be written.

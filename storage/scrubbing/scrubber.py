@@ -56,7 +56,7 @@ PASSES_MAX: Final = 16
 ATTEMPTS_MAX: Final = 5
 STALLED_READS_MAX: Final = 100
 RETRY_MS: Final = 1_000
-EMPTY_PIECE_MS: Final = 10
+EMPTY_PIECE_PAUSE_MS: Final = 10
 """The pause after a piece without bytes, as when its segment was replaced meanwhile."""
 
 
@@ -113,10 +113,10 @@ class Scrubber:
             while True:
                 if any(directory.cut_paths for directory in self.logs.directories):
                     with contextlib.suppress(OSError):
-                        self._cut_files = await asyncio.to_thread(self._prune_cut_paths)
+                        self._cut_files = await asyncio.to_thread(self._prune_missing_cut_files)
                 await asyncio.sleep(TICK_MS / 1000)
 
-    def _prune_cut_paths(self) -> list[str]:
+    def _prune_missing_cut_files(self) -> list[str]:
         """Forget the `.cut` files (truncated ends of damaged logs) that are gone; return the
         others.
         """
@@ -196,7 +196,7 @@ class _PassPlan:
     piece_bytes: int = PIECE_BYTES_MIN
     failures: int = 0
     """How often the current step has failed in a row."""
-    repeats: int = 0
+    stalled_reads: int = 0
     """How many reads in a row have not advanced the offset, because the log changed meanwhile."""
 
 
@@ -284,7 +284,9 @@ class DirectoryScrub:
     async def _load(self) -> None:
         timestamp_ms = self._clock.timestamp_ms()
         state = await asyncio.to_thread(load_state, self._logs.vfs, self._path, timestamp_ms)
-        if state.scrubbed_ms is None and not any(log.size_bytes for log in self._own_logs()):
+        if state.scrubbed_ms is None and not any(
+            log.size_bytes for log in self._logs_in_directory()
+        ):
             state.scrubbed_ms = state.time_ms  # a new directory has nothing to scrub
             self.changed.set()
         for early_pass in self._state.passes:
@@ -310,14 +312,16 @@ class DirectoryScrub:
             self.is_saving = False
 
     def _write(self, content: bytes) -> None:
-        if not self._is_foreign():
+        if not self._is_directory_replaced():
             replace_file(self._logs.vfs, self._path, content)
 
-    def _is_foreign(self) -> bool:
+    def _is_directory_replaced(self) -> bool:
         """Whether the directory was removed, or another directory has taken its path. Blocks."""
-        return marks.is_foreign(self._logs.vfs, self.directory.path, self.directory.directory_id)
+        return marks.is_removed_or_replaced(
+            self._logs.vfs, self.directory.path, self.directory.directory_id
+        )
 
-    def _own_logs(self) -> list[Log]:
+    def _logs_in_directory(self) -> list[Log]:
         return [log for log in self._logs.logs() if log.directory is self.directory]
 
     def _plan(self, scrub_pass: ScrubPass) -> _PassPlan:
@@ -325,7 +329,7 @@ class DirectoryScrub:
             if plan.walk is scrub_pass:
                 return plan
         keys, total_bytes = [], 0
-        for log in self._own_logs():
+        for log in self._logs_in_directory():
             if scrub_pass.topic in (None, log.topic):
                 total_bytes += log.size_bytes
                 key = (log.topic_id, log.partition)
@@ -397,7 +401,7 @@ class DirectoryScrub:
                     return
                 self._note_outcome(plan, None)
             elif scrub_pass.topic is None:
-                await self._check_own_files()
+                await self._check_directory_files()
         except (OSError, ProtocolError) as error:
             self._note_outcome(plan, error)
             plan.failures += 1
@@ -409,7 +413,7 @@ class DirectoryScrub:
         except Exception as error:  # a broker that serves must not end because of its scrubber
             scrub_pass.error = repr(error)
             logger.exception("the scrub of %s leaves something out", self.directory.path)
-        plan.failures, plan.repeats, plan.piece_bytes = 0, 0, PIECE_BYTES_MIN
+        plan.failures, plan.stalled_reads, plan.piece_bytes = 0, 0, PIECE_BYTES_MIN
         if plan.keys:
             plan.keys.pop()
             await asyncio.sleep(0)  # thousands of deleted logs may follow
@@ -450,8 +454,8 @@ class DirectoryScrub:
         offset, size, read_bytes = await scrub_piece(
             log, scrub_pass.offset, plan.piece_bytes, self._in_thread
         )
-        plan.repeats = 0 if offset > scrub_pass.offset else plan.repeats + 1
-        if plan.repeats > STALLED_READS_MAX:
+        plan.stalled_reads = 0 if offset > scrub_pass.offset else plan.stalled_reads + 1
+        if plan.stalled_reads > STALLED_READS_MAX:
             raise OSError(f"{log.folder} changes whenever offset {offset} is read")
         scrub_pass.offset = offset
         scrub_pass.checked_bytes += size
@@ -463,14 +467,17 @@ class DirectoryScrub:
         ):
             rate = scheduled_rate(plan.total_bytes, self._scrubber.interval_ms or 1, rate)
         plan.piece_bytes = next_piece_bytes(plan.piece_bytes, size, self._cpu_ms, rate)
-        self._next_read_ms = began_ms + (1000 * read_bytes / rate if size else EMPTY_PIECE_MS)
+        self._next_read_ms = began_ms + (1000 * read_bytes / rate if size else EMPTY_PIECE_PAUSE_MS)
         return True
 
     def _may_write_log(self, log: Log) -> bool:
-        return not self._is_foreign() and self._logs.get_log(log.topic_id, log.partition) is log
+        return (
+            not self._is_directory_replaced()
+            and self._logs.get_log(log.topic_id, log.partition) is log
+        )
 
-    async def _check_own_files(self) -> None:
-        if await self._in_thread(self._is_foreign):
+    async def _check_directory_files(self) -> None:
+        if await self._in_thread(self._is_directory_replaced):
             raise OSError(f"{names.META_PROPERTIES} is missing, or belongs to another directory")
         self._note_repaired(await self._in_thread(partial(self._logs.scrub_files, self.directory)))
         if self._scrubber.other_files is not None:

@@ -23,9 +23,9 @@ from storage.vfs import Vfs, read_file
 
 STATE_FILE_NAME: Final = "scrub.state"
 DAY_MS: Final = 86_400_000
-DAMAGE_DAYS: Final = 30
+DAMAGE_WINDOW_DAYS: Final = 30
 DAMAGE_COUNT_ALERT: Final = 3
-"""This many damaged places within DAMAGE_DAYS indicate a failing disk."""
+"""This many damaged places within DAMAGE_WINDOW_DAYS indicate a failing disk."""
 
 
 @dataclass(slots=True)
@@ -71,12 +71,12 @@ class ScrubState:
     paused_until_ms: int = 0
     passes: list[ScrubPass] = field(default_factory=list)
     damage: list[list[int]] = field(default_factory=list)
-    """[day, number of damaged places], for the last DAMAGE_DAYS."""
+    """[day, number of damaged places], for the last DAMAGE_WINDOW_DAYS."""
 
     def advance(self, timestamp_ms: int, elapsed_ms: int = 0) -> None:
         self.time_ms += max(timestamp_ms - self.timestamp_ms, elapsed_ms)
         self.timestamp_ms = timestamp_ms
-        while self.damage and self.damage[0][0] < self.time_ms // DAY_MS - DAMAGE_DAYS:
+        while self.damage and self.damage[0][0] < self.time_ms // DAY_MS - DAMAGE_WINDOW_DAYS:
             del self.damage[0]
 
     def schedule(self, interval_ms: int) -> None:
@@ -146,7 +146,7 @@ class ScrubState:
             return []
         cause = (
             f"the disk of {folder} keeps damaging data: {self.damage_count} places within "
-            f"{DAMAGE_DAYS} days"
+            f"{DAMAGE_WINDOW_DAYS} days"
         )
         text = "check it with 'dmesg' and 'smartctl -a', and replace it"
         repair = manual_step(Action.REPAIR_DISK, text, path=folder)

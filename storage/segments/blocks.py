@@ -23,16 +23,16 @@ from crc32c import crc32c
 
 from storage.vfs import Buffer
 
-KEEP_GIL: Final = 0
+CRC32C_KEEP_GIL_MODE: Final = 0
 """The `gil_release_mode` with which crc32c does not release the GIL."""
 UNKNOWN_TIMESTAMP: Final = -2
 """If a segment's boundaries are lost or were never saved, all its bytes become one block.
 
 This value in `max_timestamp` marks such a block.
 """
-_CELLS_PER_BOUNDARY: Final = 4
+_INTEGERS_PER_BOUNDARY: Final = 4
 _POSITION_COLUMN, _OFFSET_COLUMN = 0, 1
-_BOUNDARY_BYTES: Final = 8 * _CELLS_PER_BOUNDARY
+_BOUNDARY_BYTES: Final = 8 * _INTEGERS_PER_BOUNDARY
 _CRC_BYTES: Final = 4
 
 
@@ -59,14 +59,14 @@ class BlockChecksums:
 
     def __len__(self) -> int:
         """The number of blocks."""
-        return len(self._cells) // _CELLS_PER_BOUNDARY - 1
+        return len(self._cells) // _INTEGERS_PER_BOUNDARY - 1
 
     @property
     def last(self) -> BlockBoundary:
         return self._boundary(len(self))
 
     @property
-    def lost_bytes(self) -> int:
+    def bytes_without_boundaries(self) -> int:
         """How many bytes at the segment's start have lost their boundaries (UNKNOWN_TIMESTAMP)."""
         first = self._boundary(min(len(self), 1))
         return first.position if first.max_timestamp == UNKNOWN_TIMESTAMP else 0
@@ -79,7 +79,9 @@ class BlockChecksums:
         bytes.
         """
         first, last = other._floor(self.last.position) + 1, other._floor(end)
-        self._cells += other._cells[first * _CELLS_PER_BOUNDARY : (last + 1) * _CELLS_PER_BOUNDARY]
+        self._cells += other._cells[
+            first * _INTEGERS_PER_BOUNDARY : (last + 1) * _INTEGERS_PER_BOUNDARY
+        ]
 
     def up_to(self, position: int) -> BlockChecksums:
         """Return a copy without the boundaries after `position`."""
@@ -97,7 +99,7 @@ class BlockChecksums:
 
     def ceiling(self, position: int) -> BlockBoundary | None:
         """The first boundary at or after `position`."""
-        starts = range(_POSITION_COLUMN, len(self._cells), _CELLS_PER_BOUNDARY)
+        starts = range(_POSITION_COLUMN, len(self._cells), _INTEGERS_PER_BOUNDARY)
         number = bisect_left(starts, position, key=self._cells.__getitem__)
         return self._boundary(number) if number < len(starts) else None
 
@@ -107,12 +109,12 @@ class BlockChecksums:
         return None if first is None or first.position >= last.position else (first, last)
 
     def _floor(self, value: int, column: int = _POSITION_COLUMN) -> int:
-        cells = range(column, len(self._cells), _CELLS_PER_BOUNDARY)
+        cells = range(column, len(self._cells), _INTEGERS_PER_BOUNDARY)
         return bisect_right(cells, value, key=self._cells.__getitem__) - 1
 
     def _boundary(self, number: int) -> BlockBoundary:
         return BlockBoundary._make(
-            self._cells[number * _CELLS_PER_BOUNDARY : (number + 1) * _CELLS_PER_BOUNDARY]
+            self._cells[number * _INTEGERS_PER_BOUNDARY : (number + 1) * _INTEGERS_PER_BOUNDARY]
         )
 
     def encode(self) -> bytes:
@@ -152,4 +154,4 @@ def checksum(data: Buffer, crc: int = 0) -> int:
     This keeps the interpreter's lock. A megabyte takes about 0.1 ms, and the event loop could wait
     much longer to get the lock back.
     """
-    return crc32c(data, crc, KEEP_GIL)
+    return crc32c(data, crc, CRC32C_KEEP_GIL_MODE)

@@ -41,17 +41,17 @@ from ottla.record.batch import (
     BatchHeader,
 )
 from storage.names import final_path
-from storage.process.slicing import AT_ONCE, Pace
+from storage.process.slicing import NEVER_PAUSING_PACE, Pace
 from storage.process.threads import read_bytes
 from storage.segments.indexes import RELATIVE_OFFSET_MAX, OffsetEntry
 from storage.segments.scan import LARGE_READ_BYTES, read_pages
 from storage.vfs import VfsFile
 
-MARKER_BYTES: Final = 78
+TRANSACTION_MARKER_BYTES: Final = 78
 BATCH_BYTES_DEFAULT: Final = (1 << 20) + LENGTH_OVERHEAD
 CHUNK_BYTES: Final = 1 << 20
-_MISDIRECTED_BYTES_MAX: Final = 16 << 10
-_QUICK_BYTES_MAX: Final = 16 << 20
+_MISDIRECTED_WRITE_BYTES_MAX: Final = 16 << 10
+_PLAUSIBLE_BATCH_BYTES: Final = 16 << 20
 _EPOCH_LOOK_AHEAD_BATCHES: Final = 8
 _OFFSET_MAX: Final = 2**63
 # The magic, and the zeros with which the base offset and the attributes begin.
@@ -59,7 +59,7 @@ _MAGIC: Final = re.compile(rb"\x02(?<=\x00.{16})(?=.{4}\x00)", re.DOTALL)
 
 Epochs: TypeAlias = Sequence[tuple[int, int]]
 """Pairs of leader epoch and start offset, oldest first."""
-_START_OFFSET_OF: Final = itemgetter(1)
+_get_epoch_start_offset: Final = itemgetter(1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +120,7 @@ class EpochSpan(NamedTuple):
 
 def epoch_span(epochs: Epochs, offset: int) -> EpochSpan:
     """Return the leader epoch of `offset`, and where that epoch ends."""
-    begun = bisect_right(epochs, offset, key=_START_OFFSET_OF)
+    begun = bisect_right(epochs, offset, key=_get_epoch_start_offset)
     leader_epoch, _ = epochs[begun - 1] if begun else (None, 0)
     _, end_offset = epochs[begun] if begun < len(epochs) else (None, _OFFSET_MAX)
     return EpochSpan(leader_epoch, end_offset)
@@ -170,7 +170,7 @@ class BatchWalker:
         self.base_offset = base_offset
         self.end_offset = end_offset
         self.known = known
-        self.pace: Pace = AT_ONCE
+        self.pace: Pace = NEVER_PAUSING_PACE
         self.indexed: Callable[[int], OffsetEntry | None] = lambda _: None
         """Returns the offset index's last entry at or before a position (`floor_position`)."""
         self.following: BatchHeader | None = None
@@ -350,7 +350,9 @@ class BatchWalker:
         if is_quick and header.size > self._window_bytes:
             if (next_offset := self._offset_at(end)) == header.next_offset:
                 return header
-            if next_offset is None and header.size > max(_QUICK_BYTES_MAX, self._batch_bytes_max):
+            if next_offset is None and header.size > max(
+                _PLAUSIBLE_BATCH_BYTES, self._batch_bytes_max
+            ):
                 return "has a wrong length"
         return header if self._crc_matches(position, header.size, header.crc) else "has a wrong CRC"
 
@@ -372,7 +374,7 @@ class BatchWalker:
             return True
         # A write that the disk put in the wrong place can leave valid batches with higher offsets.
         # After such batches, the offsets decrease again, so look ahead for that.
-        end = position + _MISDIRECTED_BYTES_MAX
+        end = position + _MISDIRECTED_WRITE_BYTES_MAX
         while (
             next_header is not None
             and next_header.base_offset == header.next_offset
@@ -455,7 +457,9 @@ class BatchWalker:
                 position, next_header = self._find_intact_batch(position, offset + 1, leader_epoch)
                 may_hold_marker = True
                 break
-            may_hold_marker |= size == MARKER_BYTES or header.is_control or not header.record_count
+            may_hold_marker |= (
+                size == TRANSACTION_MARKER_BYTES or header.is_control or not header.record_count
+            )
             position += size
             counted_offset += max(header.last_offset_delta, 0) + 1
             lowest = counted_offset if self._offset_at(position) == counted_offset else offset + 1

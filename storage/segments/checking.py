@@ -1,7 +1,7 @@
 """Checks a slice of a log piece by piece, without keeping its bytes or waiting for the disk.
 
 A fetch checks its slices before it responds, and then sends them from the page cache. So a response
-that waits for its client uses no memory. Batches may be sent for `FRESH_MS` after their check or
+that waits for its client uses no memory. Batches may be sent for `UNCHECKED_AFTER_APPEND_MS` after their check or
 their append. If sending takes longer, the sender checks the unsent rest again
 (broker/api/network/transfer.py).
 
@@ -22,10 +22,10 @@ from ottla.core.system.operating_system import read_ahead
 from ottla.record.batch import HEADER_SIZE, LENGTH_OVERHEAD
 from storage.errors import DamagedBatch
 from storage.names import final_path
-from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, TooLong, current_work, pause, wait
+from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, WorkTooLong, current_work, pause, wait
 from storage.process.threads import reader_pool
 from storage.segments.scan import read_pages
-from storage.segments.slices import FRESH_MS, LogSlice
+from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS, LogSlice
 from storage.vfs import Buffer, NotCached, read_cached_into, run_from_page_cache
 
 PIECE_BYTES: Final = 128 * 1024
@@ -34,7 +34,7 @@ takes about 2 ms.
 """
 INLINE_PIECE_BYTES_MAX: Final = 2 * 1024 * 1024
 """A larger piece is checked by a thread."""
-CACHED_MS: Final = 100
+ASSUME_CACHED_FOR_MS: Final = 100
 """How long after a check the page cache is assumed to have the bytes."""
 _READ_AHEAD_BYTES: Final = 2 * 1024 * 1024
 
@@ -58,11 +58,11 @@ class CheckedSlice(LogSlice):
 
     @property
     def is_fresh(self) -> bool:
-        return _now_ms(self) - self._checked_ms <= FRESH_MS
+        return _now_ms(self) - self._checked_ms <= UNCHECKED_AFTER_APPEND_MS
 
     @property
     def is_cached(self) -> bool:
-        return _now_ms(self) - self._checked_ms <= CACHED_MS
+        return _now_ms(self) - self._checked_ms <= ASSUME_CACHED_FOR_MS
 
 
 def needs_check(records: object) -> bool:
@@ -165,14 +165,14 @@ def check_slice(log_slice: LogSlice) -> CheckedSlice:
 
     A piece that is large or not in the page cache is read by a thread. Only a caller that runs as a
     `Work` (synchronous code that can be paused) can wait for that thread. For any other caller,
-    this raises TooLong.
+    this raises WorkTooLong.
     """
     check = SliceCheck(log_slice)
     while not check.is_done:
         pause(STEPS_BEFORE_FIRST_PAUSE)
         if check.check_cached_piece() is None:
             if current_work() is None:
-                raise TooLong
+                raise WorkTooLong
             wait(asyncio.get_running_loop().run_in_executor(reader_pool, check.load))
     return CheckedSlice(log_slice, check.began_ms)
 

@@ -23,7 +23,7 @@ from crc32c import crc32c
 from ottla.record.batch import BatchHeader, iter_headers, read_header
 from storage import names
 from storage.errors import DISK_FULL
-from storage.segments.blocks import KEEP_GIL, BlockBoundary, BlockChecksums, checksum
+from storage.segments.blocks import CRC32C_KEEP_GIL_MODE, BlockBoundary, BlockChecksums, checksum
 from storage.segments.entries import DIGEST_MASK, NO_BATCHES, SegmentContent, header_digest
 from storage.segments.runs import BatchRun
 from storage.segments.scan import last_header, read_pages
@@ -87,7 +87,9 @@ class RunningChecksums:
         if self.blocks is None:
             self.digest = (self.digest + header_digest(header)) & DIGEST_MASK
         else:
-            self.digest = crc32c(batch, self.digest, KEEP_GIL)  # `checksum`, inlined to save a call
+            self.digest = crc32c(
+                batch, self.digest, CRC32C_KEEP_GIL_MODE
+            )  # `checksum`, inlined to save a call
         self._advance(header.size, header, header, header.max_timestamp)
 
     def add_bytes(self, part: Buffer) -> None:
@@ -275,7 +277,7 @@ def load_blocks(
 
 
 def has_lost_blocks(blocks: BlockChecksums) -> bool:
-    return blocks.lost_bytes > BLOCK_BYTES
+    return blocks.bytes_without_boundaries > BLOCK_BYTES
 
 
 def _read_file(

@@ -1,7 +1,7 @@
 """Finds the batch of an offset, a byte or a time in one segment, through its sparse indexes.
 
 An index has no checksum, so each entry is compared with the batch to which it points. `locate`,
-`boundary_before` and `time_floor` read only a few batches, and raise SuspectedDamage if an entry is
+`boundary_before` and `find_time_search_start` read only a few batches, and raise SuspectedDamage if an entry is
 wrong. `walk_from` and `find_walk_start` instead try earlier entries until one is correct, even if
 many batches must then be read.
 
@@ -40,7 +40,7 @@ class BatchBoundary(NamedTuple):
     offset: int
 
 
-class TimeFloor(NamedTuple):
+class TimeSearchStart(NamedTuple):
     """Where a search by timestamp begins in a segment."""
 
     start_offset: int
@@ -90,7 +90,9 @@ def boundary_at(segment: Segment, offset: int) -> BatchBoundary:
     return BatchBoundary(end, end_offset)
 
 
-def time_floor(segment: Segment, timestamp: int | None, end_offset: int) -> TimeFloor:
+def find_time_search_start(
+    segment: Segment, timestamp: int | None, end_offset: int
+) -> TimeSearchStart:
     """Return where a search for `timestamp` begins. With None, the search is for the largest
     timestamp below `end_offset`.
 
@@ -104,7 +106,7 @@ def time_floor(segment: Segment, timestamp: int | None, end_offset: int) -> Time
     except DecodeError:
         raise wrong_index_error(segment, 0) from None
     if entry is None:
-        return TimeFloor(segment.base_offset, segment.base_offset)
+        return TimeSearchStart(segment.base_offset, segment.base_offset)
     entry_timestamp, entry_offset = entry
     with contextlib.suppress(KnownDamage):
         if not segment.base_offset <= entry_offset < segment.next_offset:
@@ -113,7 +115,9 @@ def time_floor(segment: Segment, timestamp: int | None, end_offset: int) -> Time
         if header.max_timestamp != entry_timestamp:
             raise wrong_index_error(segment, entry_offset)
     previous_offset = before.last_offset if before else 0
-    return TimeFloor(max(segment.base_offset, min(previous_offset, entry_offset)), entry_offset)
+    return TimeSearchStart(
+        max(segment.base_offset, min(previous_offset, entry_offset)), entry_offset
+    )
 
 
 def walk_from(segment: Segment, offset: int, *, is_quick: bool = False) -> BatchWalk:

@@ -28,7 +28,7 @@ from ottla.record.batch import (
 )
 
 # Length, leader epoch, the low byte of the attributes, largest timestamp, producer id.
-_FIELDS: Final = Struct(">8xIi6xB12xqq")
+_BATCH_HEADER_FIELDS: Final = Struct(">8xIi6xB12xqq")
 # Base offset, last offset delta.
 _OFFSETS: Final = Struct(">q15xi")
 _TRANSACTION_BITS: Final = TRANSACTIONAL_BIT | CONTROL_BIT
@@ -82,7 +82,7 @@ def read_run(data: memoryview, size_max: int, gap: int, batches_kept: int) -> Ba
 def _read_run(
     data: memoryview, size_max: int, run_epoch: int, gap: int, batches_kept: int
 ) -> BatchRun:
-    unpack = _FIELDS.unpack_from
+    unpack = _BATCH_HEADER_FIELDS.unpack_from
     by_producer: defaultdict[int, list[int]] = defaultdict(list)
     transactions = _TransactionPositions()
     marks: list[IndexCandidate] = []

@@ -27,7 +27,7 @@ from ottla.record.batch import BatchHeader
 from storage.segments.checked_batches import BatchWalker
 from storage.vfs import OpenMode, Vfs, VfsFile, write_all
 
-_FIELDS: Final = Struct(">II")
+_ENTRY_FIELDS: Final = Struct(">II")
 _ENTRY: Final = Struct(">III")
 _TRAILER: Final = Struct(">Iq")
 _CHUNK_BYTES: Final = 4096 * _ENTRY.size
@@ -52,7 +52,7 @@ class OffsetsWriter:
 
     def add(self, header: BatchHeader) -> None:
         """Note a batch. Call this for every batch, in order."""
-        fields = _FIELDS.pack(self._size, header.base_offset - self._base_offset)
+        fields = _ENTRY_FIELDS.pack(self._size, header.base_offset - self._base_offset)
         entry = fields + crc32c(fields, header.crc).to_bytes(4)
         if header.base_offset > self._next_offset:
             self._pending += self._previous + entry
@@ -99,7 +99,10 @@ class SavedOffsets:
         if (entry := self._entry_at(position, self._entries)) is not None:
             _, relative, check = entry
             saved = self._batches.base_offset + relative
-            if saved != offset and crc32c(_FIELDS.pack(position, relative), header.crc) == check:
+            if (
+                saved != offset
+                and crc32c(_ENTRY_FIELDS.pack(position, relative), header.crc) == check
+            ):
                 next_header = self._batches.unchecked_header_at(position + header.size)
                 end = saved + count
                 fits = (

@@ -26,17 +26,17 @@ from ottla.record.batch import HEADER_SIZE, BatchHeader
 from ottla.record.compression import DECOMPRESSED_BYTES_MAX
 from ottla.record.spans import iter_spans
 from storage.lookups import compute_for_lookup
-from storage.process.slicing import SLICED, Pace
+from storage.process.slicing import PAUSING_PACE, Pace
 from storage.process.threads import decompressed_records
 from storage.segments.checked_batches import BatchWalk, BatchWalker, Damage, KnownDamage
 from storage.segments.indexes import TimeEntry
 from storage.segments.locating import (
     BatchBoundary,
     boundary_before,
+    find_time_search_start,
     find_walk_start,
     load_first_timestamp,
     locate,
-    time_floor,
 )
 from storage.segments.scan import SMALL_READ_BYTES
 from storage.segments.segment import Segment, SliceEnd
@@ -53,9 +53,9 @@ class TimestampAndOffset(NamedTuple):
 
 
 CACHED_RESULTS_MAX: Final = 4_096
-_BLOCK_SLACK_DIVISOR: Final = 16
+_BLOCK_ALIGNMENT_SLACK_DIVISOR: Final = 16
 """To end with a block, a slice may be up to 1/16 smaller than allowed."""
-_HEADER_STEPS: Final = 4
+_PACE_STEPS_PER_HEADER: Final = 4
 _TRANSACTION_SCAN_BYTES_MAX: Final = 4 << 20
 _TIMESTAMP_MAX: Final = 2**63 - 1
 
@@ -105,7 +105,7 @@ def _block_end(segment: Segment, limit: int, max_bytes: int) -> BatchBoundary | 
     if (blocks := segment.checksums.loaded_blocks) is None or segment.damage:
         return None
     position, offset, _, _ = blocks.floor(limit)
-    is_near = limit - position < max_bytes // _BLOCK_SLACK_DIVISOR
+    is_near = limit - position < max_bytes // _BLOCK_ALIGNMENT_SLACK_DIVISOR
     return BatchBoundary(position, offset) if is_near else None
 
 
@@ -136,7 +136,9 @@ def find_timestamp(
             and _may_begin_at_or_after(segments[number + 1 : number + 2], timestamp)
         ):
             continue
-        first, lowest = (max(log_start_offset, at) for at in time_floor(segment, timestamp, 0))
+        first, lowest = (
+            max(log_start_offset, at) for at in find_time_search_start(segment, timestamp, 0)
+        )
         span = _SearchRange.of_segment(segment, first, lowest, end_offset, is_exact)
         found = compute_for_lookup(
             (span.key, timestamp, log_start_offset),
@@ -172,7 +174,7 @@ def find_max_timestamp(
         if is_exact and segment.has_unindexed_damage and segment.damage:
             raise KnownDamage(segment.damage[-1])
         if found.last_offset >= end_offset:
-            first, lowest = time_floor(segment, None, end_offset)
+            first, lowest = find_time_search_start(segment, None, end_offset)
             span = _SearchRange.of_segment(segment, first, lowest, end_offset, is_exact)
             found = compute_for_lookup(span.key, span.max_timestamp)
         if found.timestamp > max_timestamp:
@@ -329,7 +331,7 @@ class _SearchRange:
             yield position, item
             if item.next_offset >= self.end_offset:
                 return  # the next batch may have been truncated meanwhile
-            pace.step(_HEADER_STEPS + item.size // SMALL_READ_BYTES)
+            pace.step(_PACE_STEPS_PER_HEADER + item.size // SMALL_READ_BYTES)
 
 
 def _find_in_batch(
@@ -363,7 +365,7 @@ def _find_in_batch(
         # The CRC was correct, so the producer sent the batch like this. The start of the batch is a
         # safe result, because no record at or after the timestamp lies before it.
         found = TimestampAndOffset(header.max_timestamp, first_offset, header.leader_epoch)
-    if pace is SLICED:
+    if pace is PAUSING_PACE:
         _cached_results[key] = found
         if len(_cached_results) > CACHED_RESULTS_MAX:
             _cached_results.popitem(last=False)

@@ -29,7 +29,7 @@ from typing import NamedTuple, cast
 from ottla.record.batch import BatchHeader, read_header
 from storage import names
 from storage.config import LogConfig
-from storage.errors import DISK_FULL, NO_DESCRIPTOR, IndexesNotSaved
+from storage.errors import DISK_FULL, OUT_OF_DESCRIPTORS_ERRNOS, IndexesNotSaved
 from storage.segments.checked_batches import (
     BatchWalker,
     Damage,
@@ -554,7 +554,7 @@ class Segment:
                 has_created_files = True
             return has_created_files
         except OSError as error:
-            if error.errno not in DISK_FULL | NO_DESCRIPTOR:
+            if error.errno not in DISK_FULL | OUT_OF_DESCRIPTORS_ERRNOS:
                 raise
             self.dirty = True  # the next flush tries again
             raise IndexesNotSaved(error.errno, error.strerror, self.path) from error

@@ -42,7 +42,7 @@ from storage.segments.truncation import truncate
 from storage.segments.write_queue import WriteQueue
 from storage.vfs import Vfs
 
-Step: TypeAlias = Callable[[], object]
+QueuedStep: TypeAlias = Callable[[], object]
 
 
 class _RemovedFile(NamedTuple):
@@ -281,7 +281,9 @@ class SegmentList:
             truncate(segment, size, next_offset, self._writes)
         self._set_active()
 
-    def begin_anew(self, offset: int, timestamp_ms: int, unlink_ms: int, record: Step) -> None:
+    def begin_anew(
+        self, offset: int, timestamp_ms: int, unlink_ms: int, record: QueuedStep
+    ) -> None:
         """Remove all segments and start an empty one at `offset`. `record` runs in between."""
         for segment in reversed(self._segments):
             self._mark_deleted(segment, unlink_ms)
@@ -298,7 +300,7 @@ class SegmentList:
     def _sync_folder(self) -> None:
         self._writes.add(partial(self._vfs.fsync_dir, self._folder))
 
-    def remove_oldest(self, count: int, unlink_ms: int, record: Step) -> None:
+    def remove_oldest(self, count: int, unlink_ms: int, record: QueuedStep) -> None:
         """Remove `count` segments from the start, without a sync. `record` runs first.
 
         The active segment must not be among them.
@@ -317,8 +319,8 @@ class SegmentList:
         sources: Sequence[Segment],
         cleaned: Segment,
         unlink_ms: int,
-        begin: Step,
-        finish: Step,
+        begin: QueuedStep,
+        finish: QueuedStep,
     ) -> bool:
         """Replace the sources with the segment that compaction wrote as `*.cleaned` (swap.py).
 
@@ -342,7 +344,9 @@ class SegmentList:
         self._splice_in(first, sources, cleaned)
         return True
 
-    def replace_file(self, segment: Segment, copy: Segment, begin: Step, finish: Step) -> None:
+    def replace_file(
+        self, segment: Segment, copy: Segment, begin: QueuedStep, finish: QueuedStep
+    ) -> None:
         """Replace a rolled segment with its repaired `copy`, synced as `N.log.cleaned`."""
 
         def remove_indexes() -> None:

@@ -1,7 +1,7 @@
 """A *slice*: a byte range of a segment's file with whole batches, which a fetch sends from that
 file.
 
-A slice is *fresh* for `FRESH_MS` after its batches were appended, and may then be sent unchecked.
+A slice is *fresh* for `UNCHECKED_AFTER_APPEND_MS` after its batches were appended, and may then be sent unchecked.
 Any other slice is checked for corruption first. A *block* is about 32 KiB of a segment's batches,
 with one checksum. Whole blocks are verified by that checksum. The remaining bytes are checked batch
 by batch, which is called a *walk*.
@@ -29,7 +29,7 @@ from storage.segments.checked_batches import Epochs, epoch_span, fits_epochs
 from storage.segments.scan import SMALL_READ_BYTES, LocatedHeader, read_pages, walk_headers
 from storage.vfs import Buffer, VfsFile, read_into
 
-FRESH_MS: Final = 1_000
+UNCHECKED_AFTER_APPEND_MS: Final = 1_000
 """How long after their append batches may be sent to consumers and followers unchecked."""
 # Base offset, length, leader epoch, magic, CRC, last offset delta.
 _CHECKED_FIELDS: Final = Struct(">qiibI2xi")
@@ -106,7 +106,7 @@ class LogSlice:
         origin, since_ms = self.origin, self.appended_ms
         if origin is None or since_ms is None:
             return False
-        return origin.clock.now_ms() - since_ms <= FRESH_MS
+        return origin.clock.now_ms() - since_ms <= UNCHECKED_AFTER_APPEND_MS
 
     @property
     def size(self) -> int:
@@ -118,10 +118,10 @@ class LogSlice:
 
     def read(self) -> bytes:
         """Return a checked copy of the bytes, in any thread. Raises DamagedBatch and OSError."""
-        data, _ = self.read_with_end()
+        data, _ = self.read_with_next_offset()
         return data
 
-    def read_with_end(self) -> tuple[bytes, int]:
+    def read_with_next_offset(self) -> tuple[bytes, int]:
         """Return a checked copy of the bytes, and the offset after the last batch.
 
         A gap may lie between that offset and `end_offset`.
@@ -258,7 +258,7 @@ class MemorySlice(LogSlice):
         return MemorySlice(self._file.path, data, base_offset, end_offset)
 
 
-class ReadIntoSlice(LogSlice):
+class BufferFillingSlice(LogSlice):
     """The bytes of a slice from `start` on that fit into `target`. `read` copies them there, and
     returns no bytes.
     """
@@ -271,7 +271,7 @@ class ReadIntoSlice(LogSlice):
         )
         self._target = target
 
-    def read_with_end(self) -> tuple[bytes, int]:
+    def read_with_next_offset(self) -> tuple[bytes, int]:
         if read_into(self._file, self._target, self.position) < self.size:
             raise OSError(f"the file with offset {self.base_offset} is cut short")
         return b"", self.end_offset

@@ -58,7 +58,7 @@ def complete(
     if not vfs.exists(path + names.LOG_SUFFIX + ending):
         return
     logger.info("completing the compaction of %s.log", path)
-    for source in names.offsets_of(vfs.listdir(folder), names.LOG_SUFFIX):
+    for source in names.offsets_in_file_names(vfs.listdir(folder), names.LOG_SUFFIX):
         if base_offset < source < end_offset:  # recovery later removes the orphaned indexes
             vfs.unlink(os.path.join(folder, names.segment_name(source) + names.LOG_SUFFIX))
     install(vfs, path, ending)

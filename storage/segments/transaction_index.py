@@ -179,7 +179,7 @@ class TransactionIndex:
     def unchecked_entries(self) -> list[AbortedTransaction]:
         return [*_decode_entries(self._load_data())]
 
-    def last_checked(self) -> AbortedTransaction | None:
+    def last_entry_if_checked(self) -> AbortedTransaction | None:
         data = self._load_data()
         return next(_decode_entries(data[-_ENTRY.size :]), None) if self.is_checked else None
 

@@ -15,7 +15,7 @@ from storage.segments.checksums import RunningChecksums
 from storage.segments.entries import DIGEST_MASK, NO_BATCHES, SegmentContent, header_digest
 from storage.segments.indexes import TimeEntry
 from storage.segments.indexing import rebuild_indexes
-from storage.segments.locating import time_floor, walk_from
+from storage.segments.locating import find_time_search_start, walk_from
 from storage.segments.segment import Segment
 from storage.segments.write_queue import WriteQueue
 
@@ -58,7 +58,9 @@ def truncate(
     segment.seal()
 
 
-def checksums_below(segment: Segment, size: int, next_offset: int) -> RunningChecksums | None:
+def checksums_after_truncation(
+    segment: Segment, size: int, next_offset: int
+) -> RunningChecksums | None:
     """Return the checksums that remain after a truncation to this boundary, or None if they are
     unknown.
     """
@@ -114,7 +116,9 @@ def max_timestamp_below(segment: Segment, end_offset: int) -> TimeEntry:
     The timestamp is -1 if no batch has one.
     """
     timestamp, offset = -1, segment.base_offset
-    for _, header in walk_from(segment, time_floor(segment, None, end_offset).start_offset):
+    for _, header in walk_from(
+        segment, find_time_search_start(segment, None, end_offset).start_offset
+    ):
         if header.base_offset >= end_offset:
             break
         if not isinstance(header, Damage) and header.max_timestamp > timestamp:

@@ -28,10 +28,10 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from ottla.core.system.operating_system import write_back
-from storage.errors import DISK_FULL, is_shortage
+from storage.errors import DISK_FULL, is_resource_shortage
 from storage.vfs import Buffer, VfsFile, write_all
 
-JOINED_BYTES_MAX: Final = 128 * 1024
+COALESCED_WRITE_BYTES_MAX: Final = 128 * 1024
 """Batches that follow each other are joined up to this size, which saves system calls."""
 INLINE_WRITE_BYTES_MAX: Final = 256 * 1024
 WRITE_BACK_BYTES: Final = 8 * 1024 * 1024
@@ -352,7 +352,7 @@ class WriteQueue:
                 step.work()
                 self.on_names_changed()
         except OSError as error:
-            if is_shortage(error) or (step.may_repeat and error.errno in DISK_FULL):
+            if is_resource_shortage(error) or (step.may_repeat and error.errno in DISK_FULL):
                 self.shortage = error
                 return
             self._stop(error)
@@ -369,7 +369,7 @@ class WriteQueue:
                 break
             next_file, next_data, next_end_offset = step
             size += len(next_data)
-            if next_file is not queued or size > JOINED_BYTES_MAX:
+            if next_file is not queued or size > COALESCED_WRITE_BYTES_MAX:
                 break
             parts.append(next_data)
             end_offset = next_end_offset
@@ -411,7 +411,7 @@ class WriteQueue:
         except OSError as second:
             self._stop(OSError(f"{queued.path} was not truncated after a failed write: {second}"))
             return True
-        if is_shortage(error):
+        if is_resource_shortage(error):
             self.shortage = error
             return False
         if error.errno in DISK_FULL:

@@ -36,7 +36,7 @@ def commit_freed_space(fileno: Callable[[], int]) -> None:
         start_btrfs_commit(fileno())
 
 
-def uncounted_bytes(path: str) -> int:
+def delayed_allocation_bytes(path: str) -> int:
     """Return how many bytes of the file system of `path` are used, but still reported as free.
 
     btrfs counts written data only after the kernel has written it back, by default within 30 s.

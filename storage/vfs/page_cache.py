@@ -23,7 +23,9 @@ from storage.vfs.interface import Buffer, VfsFile
 
 T = TypeVar("T")
 
-_SCRATCH: Final = memoryview(bytearray(64 << 10))  # small, so that it stays in the CPU's cache
+_SCRATCH_BUFFER: Final = memoryview(
+    bytearray(64 << 10)
+)  # small, so that it stays in the CPU's cache
 _BUFFERS_MAX: Final = 256  # of one system call
 _read_into = read_without_waiting
 
@@ -42,7 +44,7 @@ class _ThreadState(threading.local):
     may_wait = True
 
 
-this_thread: Final = _ThreadState()
+thread_state: Final = _ThreadState()
 
 
 def run_from_page_cache(look_up: Callable[[], T]) -> T:
@@ -51,21 +53,21 @@ def run_from_page_cache(look_up: Callable[[], T]) -> T:
     Raises NotCached at the first read that would wait, so `look_up` must tolerate being aborted at
     any read.
     """
-    before, this_thread.may_wait = this_thread.may_wait, False
+    before, thread_state.may_wait = thread_state.may_wait, False
     try:
         return look_up()
     finally:
-        this_thread.may_wait = before
+        thread_state.may_wait = before
 
 
 @contextlib.contextmanager
 def allow_disk_reads() -> Iterator[None]:
     """Suspend `run_from_page_cache` for work that must not end halfway."""
-    before, this_thread.may_wait = this_thread.may_wait, True
+    before, thread_state.may_wait = thread_state.may_wait, True
     try:
         yield
     finally:
-        this_thread.may_wait = before
+        thread_state.may_wait = before
 
 
 def read_if_cached(descriptor: int, position: int, size: int) -> bytes | None:
@@ -89,8 +91,12 @@ def is_cached(descriptor: int, position: int, size: int = 1) -> bool:
     """
     end = position + size
     while position < end:
-        whole, rest = divmod(min(end - position, _BUFFERS_MAX * len(_SCRATCH)), len(_SCRATCH))
-        count = _read_into(descriptor, [_SCRATCH] * whole + [_SCRATCH[:rest]], position)
+        whole, rest = divmod(
+            min(end - position, _BUFFERS_MAX * len(_SCRATCH_BUFFER)), len(_SCRATCH_BUFFER)
+        )
+        count = _read_into(
+            descriptor, [_SCRATCH_BUFFER] * whole + [_SCRATCH_BUFFER[:rest]], position
+        )
         if not count:
             return count is not None
         position += count

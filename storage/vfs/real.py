@@ -12,12 +12,12 @@ import uuid
 from pathlib import Path
 
 from ottla.core.system import operating_system
-from storage.vfs.btrfs import uncounted_bytes
+from storage.vfs.btrfs import delayed_allocation_bytes
 from storage.vfs.interface import Buffer, Capacity, Inodes, OpenMode
-from storage.vfs.page_cache import NotCached, read_if_cached, this_thread
+from storage.vfs.page_cache import NotCached, read_if_cached, thread_state
 from storage.vfs.preallocation import preallocated_bytes, written_paths
 
-_FLAGS = {
+_OPEN_FLAGS_BY_MODE = {
     OpenMode.READ: os.O_RDONLY,
     OpenMode.WRITE: os.O_RDWR,
     OpenMode.CREATE: os.O_RDWR | os.O_CREAT,
@@ -37,7 +37,9 @@ class OsFile:
     def __init__(self, path: str, mode: OpenMode) -> None:
         self._descriptor = -1
         self.path = path
-        self._descriptor = operating_system.open_file(path, _FLAGS[mode] | os.O_CLOEXEC, 0o600)
+        self._descriptor = operating_system.open_file(
+            path, _OPEN_FLAGS_BY_MODE[mode] | os.O_CLOEXEC, 0o600
+        )
         self._end, self._written_paths = 0, None
         if mode is not OpenMode.READ:
             stats = os.fstat(self._descriptor)
@@ -55,7 +57,7 @@ class OsFile:
         return self._descriptor
 
     def pread(self, size: int, position: int) -> bytes:
-        if not this_thread.may_wait:
+        if not thread_state.may_wait:
             cached = read_if_cached(self._descriptor, position, size)
             if cached is None:
                 raise NotCached(self, position, size)
@@ -115,7 +117,7 @@ class OsFile:
 
     def _add_path_to_error(self, error: OSError) -> None:
         """Add the path to the error of a call on the descriptor, so that reports name the file."""
-        # `is_shortage` retries ENOMEM with a path, which a failed sync must not be.
+        # `is_resource_shortage` retries ENOMEM with a path, which a failed sync must not be.
         if error.errno not in (None, errno.ENOMEM):
             error.filename = self.path
 
@@ -205,7 +207,7 @@ class OsVfs:
         stats = os.statvfs(path)
         written = written_paths(path, os.stat(path).st_dev)
         if not written:
-            return max(0, stats.f_bavail * stats.f_frsize - uncounted_bytes(path))
+            return max(0, stats.f_bavail * stats.f_frsize - delayed_allocation_bytes(path))
         reserved_bytes = preallocated_bytes(written)
         # XFS may have reserved or released space between the two calls. Use the lower value, so
         # that no space is counted both as free and as reserved.

@@ -11,7 +11,7 @@ from tests.upgrade.releases import PRESENT
 
 
 def test_no_record_is_lost_when_each_node_is_killed_and_then_all(tmp_path):
-    assert os.environ[checked.VARIABLE] == "0"
+    assert os.environ[checked.CHECKED_MODE_VARIABLE] == "0"
     with MixedCluster(PRESENT, tmp_path / "cluster", {}) as cluster:
         topic = cluster.fresh_topic(partitions=3)
         with SteadyProducer(cluster.bootstrap, topic) as producer:

@@ -35,7 +35,7 @@ _ports_lock = threading.Lock()
 
 def prepare_process():
     """Let this process start server.py in place of `ottla-server`, never in the checked mode."""
-    os.environ.pop(checked.VARIABLE, None)
+    os.environ.pop(checked.CHECKED_MODE_VARIABLE, None)
     processes.server_command = lambda: [
         sys.executable,
         "-I",

@@ -130,7 +130,7 @@ class LeaderMachine(RuleBasedStateMachine):
     @rule(count=st.integers(1, 5))
     def append(self, count: int) -> None:
         self.end += count
-        self.run_effects(self.machine.on_local_end(self.end, self.end, self.now_ms))
+        self.run_effects(self.machine.on_leader_log_end(self.end, self.end, self.now_ms))
 
     @rule(id=followers)
     def subscribe(self, id: int) -> None:

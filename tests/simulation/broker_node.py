@@ -284,7 +284,7 @@ class BrokerNode:
                 self._controllers,
                 heartbeat_ms=times.heartbeat,
                 silence_ms=times.silence,
-                alter_partitions_ms=times.alter_partitions,
+                alter_partitions_timeout_ms=times.alter_partitions,
             ),
             process,
             ready=ready,
@@ -436,7 +436,7 @@ class BrokerNode:
                 for directory in logs.directories
                 if not directory.offline
             ),
-            topic_ids=logs.found_topic_ids,
+            topic_ids=logs.sampled_topic_ids,
         )
 
     # ---- Listener

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from broker.coordinators.runtime.topic_settings import TRANSACTIONS
+from broker.coordinators.runtime.topic_settings import TRANSACTIONS_TOPIC
 from controller.metadata.state import SHARE_STATE_TOPIC
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.delete_records_request import (
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 TIMEOUT_MS = 2_000
 NEAR = 20
 """Records that a deletion close to the end leaves at most."""
-_KEPT = frozenset({SHARE_STATE_TOPIC, TRANSACTIONS, DEAD_LETTER_TOPIC})
+_KEPT = frozenset({SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, DEAD_LETTER_TOPIC})
 
 
 class Deleter:

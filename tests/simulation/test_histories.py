@@ -41,7 +41,9 @@ def test_the_loser_of_a_race_takes_over_at_once_and_pins_its_own_manifest() -> N
     world = run("racing clone", "wait")
     assert world.counts["histories: heads written twice"]
     (loser,) = (one for one in world.clusters if "." in one.history_id)
-    last = [key for key in loser.past.manifests if layout.owner_of(key) != loser.history_id][-1]
+    last = [
+        key for key in loser.past.manifests if layout.cluster_id_of_key(key) != loser.history_id
+    ][-1]
     first = loser.past.manifests[loser.past.manifests.index(last) + 1]
     assert world.archived.committed[first].made_s < world.archived.committed[last].made_s + 3
     pins = [item for item in world.store.objects.items() if "/pins/" in item[0]]

@@ -64,12 +64,12 @@ _RESOURCE_TYPES_BY_CODE: Final = {
     for resource, code in REFUSAL_CODES.items()
     if resource is not ResourceType.SUBJECT  # no Kafka request names a subject
 }
-_CREATE_ON_DEMAND: Final = (Operation.CREATE, True)
+_TOPIC_AUTO_CREATION_RIGHT: Final = (Operation.CREATE, True)
 _CREATED_CODES: Final = (ErrorCode.NONE, ErrorCode.LEADER_NOT_AVAILABLE)
 """The error codes that Metadata reports for a topic that it has just created."""
 _LOGIN_APIS: Final = (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE)
 _TOKEN_CHANGE_APIS: Final = (ApiKey.RENEW_DELEGATION_TOKEN, ApiKey.EXPIRE_DELEGATION_TOKEN)
-_HTTP: Final = "HTTP"
+_HTTP_API_NAME: Final = "HTTP"
 """The `api` value in entries about HTTP requests.
 
 It is also the `Session.mechanism` of HTTP users.
@@ -88,8 +88,8 @@ class Audit:
 
     def __init__(self, *journals: Journal, logins: bool = False, http_reads: bool = False) -> None:
         self.journals = journals
-        self._has_logins = logins
-        self._has_http_reads = http_reads
+        self._audits_logins = logins
+        self._audits_http_reads = http_reads
 
     async def run(self) -> None:
         """Write entries until cancelled."""
@@ -114,13 +114,13 @@ class Audit:
         change_spec = CHANGE_SPECS.get(spec.api_key)
         if change_spec is not None:
             return dataclasses.replace(spec, handle=partial(self._handle_change, spec, change_spec))
-        if spec.api_key is ApiKey.FETCH and self._has_http_reads:
+        if spec.api_key is ApiKey.FETCH and self._audits_http_reads:
             spec = dataclasses.replace(spec, handle=partial(self._handle_http_read, spec))
         elif spec.api_key is ApiKey.STREAMS_GROUP_HEARTBEAT:
             spec = dataclasses.replace(
                 spec, handle=partial(_handle_and_observe, spec, self._audit_streams_topics)
             )
-        elif _CREATE_ON_DEMAND in (
+        elif _TOPIC_AUTO_CREATION_RIGHT in (
             (access.operation, access.checked_by_handler) for access in spec.access
         ):
             spec = dataclasses.replace(spec, handle=partial(self._handle_auto_creation, spec))
@@ -137,7 +137,7 @@ class Audit:
         )
 
     def audits_reads(self, session: Session) -> bool:
-        return self._has_http_reads and session.mechanism == _HTTP
+        return self._audits_http_reads and session.mechanism == _HTTP_API_NAME
 
     def note_fetch(
         self, services: BrokerServices, context: RequestContext, spec: HandlerSpec, response: Any
@@ -199,7 +199,7 @@ class Audit:
         """Make an entry for a login, if logins are audited. `api` is SASL_AUTHENTICATE, TLS or
         HTTP.
         """
-        if self._has_logins:
+        if self._audits_logins:
             entry = _series_entry(session, api)
             self._add_entry(dataclasses.replace(entry, mechanism=mechanism or session.mechanism))
 
@@ -207,9 +207,11 @@ class Audit:
         """Make an entry for a read of a console page or an HTTP API resource, if such reads are
         audited.
         """
-        if self._has_http_reads:
+        if self._audits_http_reads:
             self._add_entry(
-                _series_entry(session, _HTTP, resource_type="PATH", name=truncate_text(path))
+                _series_entry(
+                    session, _HTTP_API_NAME, resource_type="PATH", name=truncate_text(path)
+                )
             )
 
     def note_refused_login(self, session: Session, api: ApiKey, reason: str) -> None:
@@ -302,7 +304,7 @@ class Audit:
                     )
                     name = _name_text(changed_resource.name)
                     right = changed_resource.operation or operation
-                    entry = _entry(
+                    entry = _request_entry(
                         context,
                         right,
                         changed_resource.resource_type,
@@ -346,7 +348,9 @@ class Audit:
         for topic in paced(getattr(response, "topics", ())):
             if topic.name in missing and topic.error_code in _CREATED_CODES:
                 self._add_entry(
-                    _entry(context, Operation.CREATE.name, ResourceType.TOPIC.name, topic.name, 0)
+                    _request_entry(
+                        context, Operation.CREATE.name, ResourceType.TOPIC.name, topic.name, 0
+                    )
                 )
         return response
 
@@ -363,7 +367,7 @@ class Audit:
         """
         for name in context.created_topics:
             self._add_entry(
-                _entry(context, Operation.CREATE.name, ResourceType.TOPIC.name, name, 0)
+                _request_entry(context, Operation.CREATE.name, ResourceType.TOPIC.name, name, 0)
             )
 
     # --- APIs that check rights or passwords by themselves ---
@@ -395,7 +399,7 @@ class Audit:
         Each page or route that shows or searches records sends Fetch, whatever its path is.
         """
         session = context.session
-        if session.mechanism == _HTTP:
+        if session.mechanism == _HTTP_API_NAME:
             right = Operation.READ, ResourceType.TOPIC
             for topic in request.topics:
                 known = services.metadata.state.topics.get(topic.topic_id)
@@ -470,7 +474,7 @@ class Audit:
                 None,
             )
             kind = None if resource is None else resource.name
-            self._add_entry(_entry(context, operation, kind, name, code))
+            self._add_entry(_request_entry(context, operation, kind, name, code))
         self._note_loss(sum(1 for _ in paced(remaining)))
 
 
@@ -514,7 +518,7 @@ def _observe_when_done(observe: Callable[[Any], None], reply: asyncio.Future[Any
         observe(reply.exception() or reply.result())
 
 
-def _entry(
+def _request_entry(
     context: RequestContext,
     operation: str | None,
     resource_type: str | None,
@@ -545,7 +549,7 @@ def _http_entry(
         client_id=None,
         host=session.host,
         listener=session.listener_name,
-        api=_HTTP,
+        api=_HTTP_API_NAME,
         operation=operation.name,
         resource_type=resource.name,
         resource_name=truncate_text(name),
@@ -565,7 +569,7 @@ def _series_entry(
     Clients repeat these events all the time, so the entry is marked as part of a *series*, whose
     events may share one line (series.py).
     """
-    is_named = session.client_id is not None and session.mechanism != _HTTP
+    is_named = session.client_id is not None and session.mechanism != _HTTP_API_NAME
     client_id = truncate_text(session.client_id or "") if is_named else None
     return AuditEntry(
         principal=truncate_text(session.principal),

@@ -58,7 +58,7 @@ class ChangeSpec:
     """
     has_partitions: bool = False
     """Whether each partition of a part has its own result (partitions.py)."""
-    repeats_first: bool = False
+    reports_duplicates_first: bool = False
     """Whether, for a partition that the request lists several times, the response has the results
     of the repeated entries before the result of the first entry.
     """
@@ -122,7 +122,9 @@ def changed_resources(
             request if spec.complete_request is None else spec.complete_request(request, response)
         )
         codes = ResponseCodes(
-            response, is_in_order=spec.is_in_order, repeats_first=spec.repeats_first
+            response,
+            is_in_order=spec.is_in_order,
+            reports_duplicates_first=spec.reports_duplicates_first,
         )
         for _, part in _request_parts(spec, request):
             part_leaves = [
@@ -252,20 +254,22 @@ def _config_type(part: Any) -> str:
 
     if part.resource_type == BROKER_TYPE and (family := family_of(part.resource_name)):
         return family.upper()
-    if _is_account(part):
+    if _is_user_account_resource(part):
         return "USER"
     return KINDS_BY_TYPE.get(part.resource_type, str(part.resource_type)).upper().replace("-", "_")
 
 
 def _config_name(part: Any) -> Any:
-    return part.resource_name.removeprefix(USERS) if _is_account(part) else name_of(part)
+    return (
+        part.resource_name.removeprefix(USERS) if _is_user_account_resource(part) else name_of(part)
+    )
 
 
-def _is_account(part: Any) -> bool:
+def _is_user_account_resource(part: Any) -> bool:
     return bool(part.resource_type == BROKER_TYPE and part.resource_name.startswith(USERS))
 
 
-_CONFIG_CHANGE: Final = ChangeSpec(
+_ALTER_CONFIGS_SPEC: Final = ChangeSpec(
     _config_type, ("resources",), "responses", _config_name, is_in_order=True
 )
 
@@ -282,7 +286,7 @@ CHANGE_SPECS: Final[Mapping[ApiKey, ChangeSpec]] = {
         "TOPIC", ("topics",), has_partitions=True, complete_request=_with_resolved_offsets
     ),
     ApiKey.ALTER_PARTITION_REASSIGNMENTS: ChangeSpec(
-        "TOPIC", ("topics",), has_partitions=True, repeats_first=True
+        "TOPIC", ("topics",), has_partitions=True, reports_duplicates_first=True
     ),
     ApiKey.ELECT_LEADERS: ChangeSpec(
         "TOPIC", results="replica_election_results", is_in_response=True, has_partitions=True
@@ -294,8 +298,8 @@ CHANGE_SPECS: Final[Mapping[ApiKey, ChangeSpec]] = {
         "TOPIC", name=lambda part: part.topics[0].name, has_partitions=True, parts=_markers_by_topic
     ),
     ApiKey.OTTLA_CALL: ChangeSpec("", describe=_call_changes),
-    ApiKey.ALTER_CONFIGS: _CONFIG_CHANGE,
-    ApiKey.INCREMENTAL_ALTER_CONFIGS: _CONFIG_CHANGE,
+    ApiKey.ALTER_CONFIGS: _ALTER_CONFIGS_SPEC,
+    ApiKey.INCREMENTAL_ALTER_CONFIGS: _ALTER_CONFIGS_SPEC,
     ApiKey.ALTER_CLIENT_QUOTAS: ChangeSpec("QUOTA", ("entries",), "entries", _quota_name),
     ApiKey.ALTER_USER_SCRAM_CREDENTIALS: ChangeSpec("USER", ("deletions", "upsertions"), "results"),
     ApiKey.CREATE_ACLS: ChangeSpec(

@@ -84,7 +84,7 @@ CLOSE_TIMEOUT_SECONDS: Final = 2.0
 """How long a node that stops waits for the last lines."""
 FAILURE_REPORTED_AFTER_MS: Final = 60_000
 """If writes fail for this long, the node reports a problem, which `ottla doctor` prints."""
-LOSS_REPORTED_MS: Final = 3_600_000
+LOSS_REPORT_DURATION_MS: Final = 3_600_000
 """How long the node reports a problem after entries were lost."""
 _LOSS_LOG_INTERVAL_MS: Final = 60_000
 """The shortest time between two log lines about lost entries."""
@@ -109,7 +109,7 @@ class Journal:
         self._write = write
         self._clock = clock
         self._node_id = node_id
-        self._repeats = RepeatCounter()
+        self._repeat_counter = RepeatCounter()
         self._series = EventSeries()
         self._period_timer: asyncio.TimerHandle | None = None
         self._lines: deque[bytes] = deque()
@@ -136,7 +136,7 @@ class Journal:
         """Warn while writes keep failing, and for an hour after entries were lost."""
         now_ms = self._clock.now_ms()
         if self.lost > self._seen_loss[0]:
-            self._seen_loss = self.lost, now_ms + LOSS_REPORTED_MS
+            self._seen_loss = self.lost, now_ms + LOSS_REPORT_DURATION_MS
         if self._failure is not None and now_ms - self._failure[0] >= FAILURE_REPORTED_AFTER_MS:
             cause = f"the audit log cannot be written to {self._name}: {self._failure[1]}"
             step = manual_step(Action.INVESTIGATE, "mend that before further entries are lost")
@@ -155,9 +155,9 @@ class Journal:
                 self._append(entry.line(timestamp_ms, self._node_id))
             self._begin_period()
             return
-        if not self._repeats:
+        if not self._repeat_counter:
             asyncio.get_running_loop().call_later(REPEAT_WINDOW_SECONDS, self._flush_repeats)
-        if not self._repeats.note(entry, timestamp_ms):
+        if not self._repeat_counter.note(entry, timestamp_ms):
             self.lost += 1
 
     async def run(self) -> None:
@@ -185,7 +185,7 @@ class Journal:
                 await self._is_written.wait()
 
     def _flush_repeats(self) -> None:
-        for line in self._repeats.take(self._node_id):
+        for line in self._repeat_counter.take(self._node_id):
             self._append(line)
 
     def _begin_period(self) -> None:

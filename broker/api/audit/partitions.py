@@ -41,13 +41,13 @@ class ResponseCodes:
     returned only once, since a request may repeat a partition.
 
     With `is_in_order`, the response has the order of the request. Otherwise codes are matched by
-    topic and partition. With `repeats_first`, the response has the results of a partition's
+    topic and partition. With `reports_duplicates_first`, the response has the results of a partition's
     repeated entries before the result of its first entry.
     """
 
-    def __init__(self, response: Any, *, is_in_order: bool, repeats_first: bool) -> None:
+    def __init__(self, response: Any, *, is_in_order: bool, reports_duplicates_first: bool) -> None:
         self._is_in_order = is_in_order
-        self._pop = deque.pop if repeats_first else deque.popleft
+        self._pop = deque.pop if reports_duplicates_first else deque.popleft
         self._codes: defaultdict[LeafPartition | None, deque[int]] = defaultdict(deque)
         for leaf in leaves(response):
             self._codes[None if is_in_order else leaf.place].append(leaf.error)

@@ -28,9 +28,9 @@ from storage.process.slicing import pause
 
 ITEMS_MAX: Final = 100
 """The most items of a list that a summary shows."""
-_HIDDEN: Final = "(hidden)"
+_HIDDEN_PLACEHOLDER: Final = "(hidden)"
 
-_NEVER_SHOWN: Final = frozenset(
+_NEVER_SHOWN_FIELDS: Final = frozenset(
     {"committed_metadata", "committed_leader_epoch", "commit_timestamp"}
 )
 """The fields that a summary omits. Applications put their own data into the metadata of an offset,
@@ -74,7 +74,7 @@ def summary(message: Any, without: Container[str] = ()) -> dict[str, Any]:
     fields: dict[str, Any] = {}
     for name in type(message).__slots__:
         value = getattr(message, name)
-        if name in without or name in _NEVER_SHOWN:
+        if name in without or name in _NEVER_SHOWN_FIELDS:
             continue
         if value in (None, "", []) or isinstance(value, bytes | memoryview):
             continue
@@ -85,7 +85,7 @@ def summary(message: Any, without: Container[str] = ()) -> dict[str, Any]:
         )
     if isinstance(getattr(message, "value", None), str) and message.name not in _KNOWN_SETTINGS:
         is_mirror = message.name == MIRROR_ARGUMENTS
-        fields["value"] = _without_secrets(message.value) if is_mirror else _HIDDEN
+        fields["value"] = _without_secrets(message.value) if is_mirror else _HIDDEN_PLACEHOLDER
     return fields
 
 
@@ -112,10 +112,10 @@ def _without_secrets(text: str) -> str:
         return (
             truncate_text(json.dumps(_public_value("", parsed)))
             if isinstance(parsed, dict)
-            else _HIDDEN
+            else _HIDDEN_PLACEHOLDER
         )
     except (ValueError, RecursionError):
-        return _HIDDEN
+        return _HIDDEN_PLACEHOLDER
 
 
 def _public_value(name: str, value: object) -> object:
@@ -128,7 +128,7 @@ def _public_value(name: str, value: object) -> object:
             key: _public_value(key, item) for key, item in value.items() if item not in (None, "")
         }
     is_public = name in _PUBLIC_ARGUMENTS or (name == "bootstrap" and "@" not in str(value))
-    return value if is_public or isinstance(value, bool) else _HIDDEN
+    return value if is_public or isinstance(value, bool) else _HIDDEN_PLACEHOLDER
 
 
 def _summarize_value(value: Any) -> Any:

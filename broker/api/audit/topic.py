@@ -92,7 +92,7 @@ class AuditTopic:
 
         Raises ProtocolError if the lines may be missing. They then have to be written again.
         """
-        leader = self._led_partition() or await self._find_leader()
+        leader = self._local_leader_partition() or await self._find_leader()
         size = count = 0
         for line in lines:
             size += len(line)
@@ -109,13 +109,13 @@ class AuditTopic:
 
     async def serve(self, batch: bytes) -> bytes:
         """Append the batch of another broker, and return once it is committed."""
-        partition = self._led_partition()
+        partition = self._local_leader_partition()
         if partition is None:
             raise _not_leader()
         await _with_timeout(_append(partition, bytearray(batch)))
         return b""
 
-    def _led_partition(self) -> Partition | None:
+    def _local_leader_partition(self) -> Partition | None:
         """Return a partition of the topic that this broker leads, or None."""
         topic = self._metadata.state.topic_named(self._name)
         for info in topic.partitions if topic is not None else ():
@@ -147,7 +147,7 @@ class AuditTopic:
             ):
                 assert assigned.leader_id is not None
                 return assigned.leader_id
-            partition = self._led_partition()
+            partition = self._local_leader_partition()
             if partition is not None:
                 return partition
             await asyncio.sleep(_POLL_SECONDS)

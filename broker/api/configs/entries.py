@@ -49,9 +49,9 @@ _SOURCE_DYNAMIC_BROKER: Final = 2
 _SOURCE_DYNAMIC_DEFAULT_BROKER: Final = 3
 _SOURCE_STATIC_BROKER: Final = 4
 _SOURCE_DEFAULT: Final = 5
-VERSION: Final = "ottla.version"
-LEVEL_MIN: Final = "ottla.level.min"
-LEVEL_MAX: Final = "ottla.level.max"
+VERSION_SETTING: Final = "ottla.version"
+LEVEL_MIN_SETTING: Final = "ottla.level.min"
+LEVEL_MAX_SETTING: Final = "ottla.level.max"
 """The names of pseudo-settings that report a node's software, for which Kafka's protocol has no
 other field.
 
@@ -62,7 +62,7 @@ _STRING_TYPE: Final = 2
 _PASSWORD_TYPE: Final = 9  # ConfigEntry's type of values that are never reported
 _TRUNCATED_CHARACTERS: Final = 1_000  # the part that is shown of a value that is too long to report
 _INT_MAX: Final = 2**31 - 1
-_DERIVED_NAMES: Final = {
+_CANONICAL_NAME_BY_ALIAS: Final = {
     name: ours
     for name, (ours, factor) in KAFKA_ALIASES.items()
     if factor > 1 or name == "broker.id"
@@ -96,15 +96,20 @@ def controller_entries(
     The real settings of such a node are only in its file, and are not reported.
     """
     entries = (
-        (VERSION, software.version, ConfigType.STRING, "The version of Ottla that this node runs."),
         (
-            LEVEL_MIN,
+            VERSION_SETTING,
+            software.version,
+            ConfigType.STRING,
+            "The version of Ottla that this node runs.",
+        ),
+        (
+            LEVEL_MIN_SETTING,
             software.level_min,
             ConfigType.INT,
             "The lowest metadata.version that it supports.",
         ),
         (
-            LEVEL_MAX,
+            LEVEL_MAX_SETTING,
             software.level_max,
             ConfigType.INT,
             "The highest metadata.version that it supports.",
@@ -154,8 +159,12 @@ class ConfigView:
             # The setting exists only at run time, or only in Kafka.
             if name not in self._file_settings:
                 self._file_settings[name] = _default_setting(RUN_TIME_BROKER_CONFIGS[name])
-        self._file_settings[VERSION] = BrokerSetting(
-            VERSION, "The version of Ottla that this node runs.", _STRING_TYPE, __version__, None
+        self._file_settings[VERSION_SETTING] = BrokerSetting(
+            VERSION_SETTING,
+            "The version of Ottla that this node runs.",
+            _STRING_TYPE,
+            __version__,
+            None,
         )
         # Elections use the settings file of the active controller, not that of this node.
         self._election_defaults = state.election_defaults()
@@ -193,13 +202,13 @@ class ConfigView:
         """
         known = self._file_settings.keys() | {
             name
-            for name, canonical_name in _DERIVED_NAMES.items()
+            for name, canonical_name in _CANONICAL_NAME_BY_ALIAS.items()
             if canonical_name in self._file_settings
         }
         wanted = known if names is None else [name for name in names if name in known]
         entries = [
             self._derived_entry(name)
-            if name in _DERIVED_NAMES
+            if name in _CANONICAL_NAME_BY_ALIAS
             else self._broker_entry(self._file_settings[name])
             for name in sorted(wanted)
         ]

@@ -24,7 +24,7 @@ from ottla.protocol.messages.describe_configs_response import DescribeConfigsRes
 logger = logging.getLogger(__name__)
 
 ROOT: Final = "root"
-KAFKA: Final = "kafka"
+KAFKA_LOGGER_NAME: Final = "kafka"
 PACKAGES: Final = ("broker", "controller", "storage")
 ALIASES: Final[Mapping[str, str]] = {
     "kafka.cluster.Replica": "broker.replication.leader",
@@ -104,10 +104,10 @@ def _loggers() -> dict[str, logging.Logger]:
         for name in [*logging.root.manager.loggerDict, *PACKAGES]
         if name.partition(".")[0] in PACKAGES
     }
-    names |= {KAFKA: KAFKA, **ALIASES}
+    names |= {KAFKA_LOGGER_NAME: KAFKA_LOGGER_NAME, **ALIASES}
     found = {name: logging.getLogger(target) for name, target in names.items()}
     for package in PACKAGES:
-        found[package].parent = found[KAFKA]
+        found[package].parent = found[KAFKA_LOGGER_NAME]
     return {ROOT: logging.getLogger(), **found}
 
 

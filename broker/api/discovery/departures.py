@@ -12,15 +12,15 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from controller.metadata.state import ClusterState
 
-LINGER_MS: Final = 5_000
+FENCED_BROKER_LISTED_MS: Final = 5_000
 """How long responses still list a broker after it was fenced."""
-DEAD_MS_MAX: Final = 3_000
+PRESUMED_DEAD_MS_MAX: Final = 3_000
 """How long a broker counts as dead after its first refused connection.
 
 The refusal may come from a firewall, while the broker is alive. After this time, the broker counts
 as alive again unless the controller has fenced it.
 """
-RECOVERED_MS: Final = 60_000
+RECOVERED_AFTER_MS: Final = 60_000
 """How long a process must refuse no connection before a new refusal marks it as dead again.
 
 A firewall that limits the rate of connections refuses only some of them. Without this delay, a live
@@ -73,30 +73,32 @@ class Departures:
     def note_dead(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
         """Record that the broker's process with `broker_epoch` has refused a connection.
 
-        The first refusal marks the broker as dead for `DEAD_MS_MAX`. Further refusals do not extend
+        The first refusal marks the broker as dead for `PRESUMED_DEAD_MS_MAX`. Further refusals do not extend
         that time.
         """
         if (
             broker_id not in self._last_refusals
             or self._last_refusals[broker_id][0] != broker_epoch
         ):
-            self._dead[broker_id] = (broker_epoch, now_ms + DEAD_MS_MAX)
+            self._dead[broker_id] = (broker_epoch, now_ms + PRESUMED_DEAD_MS_MAX)
         self._last_refusals[broker_id] = (broker_epoch, now_ms)
 
-    def note_not_refused(self, broker_id: int, now_ms: int) -> None:
+    def note_connection_not_refused(self, broker_id: int, now_ms: int) -> None:
         """Record that the broker has accepted a connection, or that the attempt got no reply."""
         if (
             broker_id in self._last_refusals
-            and now_ms - self._last_refusals[broker_id][1] >= RECOVERED_MS
+            and now_ms - self._last_refusals[broker_id][1] >= RECOVERED_AFTER_MS
         ):
             del self._last_refusals[broker_id]
 
     def lingering(self, now_ms: int) -> frozenset[int]:
-        """Return the brokers that were fenced less than `LINGER_MS` ago and have not returned."""
+        """Return the brokers that were fenced less than `FENCED_BROKER_LISTED_MS` ago and have not returned."""
         if not self._fenced_ms:
             return _NO_BROKERS
         self._fenced_ms = {
-            b: at_ms for b, at_ms in self._fenced_ms.items() if now_ms - at_ms < LINGER_MS
+            b: at_ms
+            for b, at_ms in self._fenced_ms.items()
+            if now_ms - at_ms < FENCED_BROKER_LISTED_MS
         }
         return frozenset(self._fenced_ms)
 

@@ -105,10 +105,10 @@ class PeerCheck:
                 group.create_task(self._dial(broker_id))
         metadata = self._metadata
         with contextlib.suppress(ProtocolError):  # REQUEST_TIMED_OUT: do not wait longer
-            while wait_ms := self._wait_ms(requested & self._dead()):
+            while wait_ms := self._wait_ms(requested & self._dead_broker_ids()):
                 await metadata.wait_offset(metadata.offset + 1, wait_ms)
 
-    def _dead(self) -> frozenset[int]:
+    def _dead_broker_ids(self) -> frozenset[int]:
         return self._departures.dead(self._metadata.state, self._clock.now_ms())
 
     def _wait_ms(self, dead: Iterable[int]) -> int:
@@ -128,7 +128,7 @@ class PeerCheck:
             self._departures.note_dead(broker_id, broker.broker_epoch, now_ms)
             self._found_ms[broker_id] = now_ms
         else:
-            self._departures.note_not_refused(broker_id, now_ms)
+            self._departures.note_connection_not_refused(broker_id, now_ms)
 
 
 ADDRESS_TTL_MS: Final = 5_000

@@ -37,9 +37,9 @@ CLOSE_DELAY_MS: Final = 250
 
 kafka-python discards a response if it reads the end of the connection together with it.
 """
-REPEATS_MAX: Final = 5
+METADATA_REPEATS_MAX: Final = 5
 """The number of Metadata requests in quick succession at which the connection is closed."""
-REPEAT_GAP_MS_MAX: Final = 2_000
+METADATA_REPEAT_GAP_MS_MAX: Final = 2_000
 """The longest gap at which a request counts as a repeat. Clients back off for at most a second."""
 
 
@@ -55,7 +55,7 @@ def disconnect_stuck_client(
     verdict: Verdict,
     now_ms: int,
 ) -> None:
-    """Count a Metadata request, and close the connection at the `REPEATS_MAX`th in quick
+    """Count a Metadata request, and close the connection at the `METADATA_REPEATS_MAX`th in quick
     succession.
 
     A request counts only if a silent broker may have become the leader of one of its partitions. A
@@ -68,16 +68,16 @@ def disconnect_stuck_client(
         for partition in paced(topic.partitions)
     ):
         return
-    is_repeat = now_ms - session.metadata_requested_ms <= REPEAT_GAP_MS_MAX
+    is_repeat = now_ms - session.metadata_requested_ms <= METADATA_REPEAT_GAP_MS_MAX
     session.metadata_repeats = session.metadata_repeats + 1 if is_repeat else 1
     session.metadata_requested_ms = now_ms
-    if session.metadata_repeats == REPEATS_MAX:
+    if session.metadata_repeats == METADATA_REPEATS_MAX:
         close_after_response(
             session, "the client keeps asking for metadata, and a silent broker may know more"
         )
 
 
-def refer_to_others(
+def refer_client_to_other_brokers(
     response: MetadataResponse, state: ClusterState, verdict: Verdict, *, serves_partition: bool
 ) -> bool:
     """Put LEADER_NOT_AVAILABLE into `response` where this broker's metadata may be out of date.

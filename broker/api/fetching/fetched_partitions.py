@@ -38,7 +38,7 @@ NO_SESSION: Final = 0
 FetcherKey: TypeAlias = tuple[str, str]
 """The id and the host of a client."""
 
-_RANK: Final = attrgetter("rank")
+_get_rank: Final = attrgetter("rank")
 
 
 class Waiter(Protocol):
@@ -198,7 +198,7 @@ class FetchSession:
         """Return all partitions, in the order of a full response."""
         return [*self.partitions.values()]
 
-    def to_read(self, reader: Hashable) -> list[FetchedPartition]:
+    def partitions_to_read(self, reader: Hashable) -> list[FetchedPartition]:
         """Return the changed partitions, in the order in which they are served."""
         if reader != self.reader and len(self.changed) < len(self.partitions):
             self.changed = dict.fromkeys(self.partitions.values())
@@ -206,7 +206,7 @@ class FetchSession:
         return self._changed_in_order()
 
     def _changed_in_order(self) -> list[FetchedPartition]:
-        return sorted(self.changed, key=_RANK)
+        return sorted(self.changed, key=_get_rank)
 
     def note_read(
         self, partition: FetchedPartition, replica: Partition, idle_at: Offsets | None
@@ -246,7 +246,7 @@ class FetchSession:
             topics.setdefault(partition.topic, []).append(data)
         return codec.encode(self.session_id, topics.items())
 
-    def note_records_sent(self, partition: FetchedPartition) -> None:
+    def move_to_end_of_order(self, partition: FetchedPartition) -> None:
         """Move this partition to the end of the serving order.
 
         Otherwise the first partitions could fill every response, and starve the others (KIP-227).

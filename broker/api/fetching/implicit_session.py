@@ -27,7 +27,7 @@ CHANGES_MAX: Final = 1_000
 """The most partitions that one request may add, move or remove, because `update` blocks the event
 loop. A session with more partitions is built up over several requests.
 """
-_RESPONSE_BYTES: Final = attrgetter("response_bytes")
+_get_response_bytes: Final = attrgetter("response_bytes")
 
 
 class ImplicitSession(FetchSession):
@@ -64,7 +64,7 @@ class ImplicitSession(FetchSession):
                     return False
                 changes_left -= 1
                 at = partitions.index(None, at)
-                partitions[at] = self._change(topic, pieces[at])
+                partitions[at] = self._add_or_update_partition(topic, pieces[at])
             self._topics.append((topic, partitions))
             requested += partitions
         distinct = set(requested)
@@ -77,7 +77,7 @@ class ImplicitSession(FetchSession):
         has_duplicates = len(distinct) < len(requested)
         return not has_duplicates and len(distinct) == len(self.partitions)
 
-    def _change(self, topic: TopicKey, request_bytes: bytes) -> FetchedPartition:
+    def _add_or_update_partition(self, topic: TopicKey, request_bytes: bytes) -> FetchedPartition:
         """Add a partition, or change its position."""
         (position,) = self.codec.positions(request_bytes)
         partition = self.move(topic, position) or self.put(
@@ -103,7 +103,7 @@ class ImplicitSession(FetchSession):
     def response(self, codec: Codec, changed: Mapping[FetchedPartition, bytes]) -> bytes:
         for partition, data in changed.items():
             partition.response_bytes = data
-        topics = [(topic, [*map(_RESPONSE_BYTES, listed)]) for topic, listed in self._topics]
+        topics = [(topic, [*map(_get_response_bytes, listed)]) for topic, listed in self._topics]
         for partition in changed:
             partition.response_bytes = b""
         return codec.encode(NO_SESSION, topics)

@@ -40,12 +40,12 @@ SLICES_MAX: Final = 16
 Aborted and compacted transactions can leave slices without any such record.
 """
 
-_RECORD_STEPS: Final = 4
-_TIMESTAMPS: Final = range(-(2**63), 2**63)
+_WORK_STEPS_PER_RECORD: Final = 4
+_VALID_TIMESTAMP_RANGE: Final = range(-(2**63), 2**63)
 _MESSAGE_HEADER: Final = Struct(">qiI")  # offset, size, crc
 _FORMAT_0_BODY: Final = Struct(">bb")  # format, attributes
 _FORMAT_1_BODY: Final = Struct(">bbq")  # and the timestamp
-_LENGTH: Final = Struct(">i")
+_LENGTH_STRUCT: Final = Struct(">i")
 _LOG_APPEND_TIME_BIT: Final = 8  # an attribute: the broker has set the timestamp
 
 
@@ -95,7 +95,7 @@ def _convert(log_slice: LogSlice, fetch_offset: int, version: int, pace: Pace) -
     end_offset = log_slice.end_offset
     batches = memoryview(read_bytes(log_slice.read, log_slice.size, pace))
     for position, header in iter_headers(batches):
-        pace.step(_RECORD_STEPS)
+        pace.step(_WORK_STEPS_PER_RECORD)
         if header.is_control:
             continue
         packed = batches[position + HEADER_SIZE : position + header.size]
@@ -105,7 +105,7 @@ def _convert(log_slice: LogSlice, fetch_offset: int, version: int, pace: Pace) -
                 packed, header.compression, DECOMPRESSED_BYTES_MAX, pace
             ) as data:
                 for start, _, offset_delta, _, _, _ in iter_spans(data, header):
-                    pace.step(_RECORD_STEPS)
+                    pace.step(_WORK_STEPS_PER_RECORD)
                     if header.base_offset + offset_delta >= fetch_offset:
                         _append_message(out, memoryview(data), start, header, version)
                         end_offset = header.base_offset + offset_delta + 1
@@ -134,13 +134,13 @@ def _append_message(
         out += _FORMAT_0_BODY.pack(0, 0)
     elif header.log_append_time:
         out += _FORMAT_1_BODY.pack(1, _LOG_APPEND_TIME_BIT, header.max_timestamp)
-    elif header.base_timestamp + timestamp_delta in _TIMESTAMPS:
+    elif header.base_timestamp + timestamp_delta in _VALID_TIMESTAMP_RANGE:
         out += _FORMAT_1_BODY.pack(1, 0, header.base_timestamp + timestamp_delta)
     else:
         raise DecodeError("a record's timestamp does not fit 64 bits")
     for _ in ("key", "value"):
         length, cursor = read_varint(data, cursor)
-        out += _LENGTH.pack(max(length, -1))
+        out += _LENGTH_STRUCT.pack(max(length, -1))
         if length > 0:
             out += data[cursor : cursor + length]
             cursor += length

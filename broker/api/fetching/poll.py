@@ -11,7 +11,7 @@ import asyncio
 from typing import TYPE_CHECKING, Protocol
 
 from ottla.protocol.messages.fetch_response import FetchResponse
-from storage.process.slicing import TooLong, detach, paced
+from storage.process.slicing import WorkTooLong, detach, paced
 
 if TYPE_CHECKING:
     from broker.api.fetching.fetched_partitions import FetchedPartition, FetchSession
@@ -55,7 +55,7 @@ class DelayedFetch:
     """A fetch that may wait for records.
 
     Its reads can pause, so they normally run inside a `Work`. If `begin` is called outside a `Work`
-    and a read has to wait, it raises TooLong. The caller must then call `begin` again at once,
+    and a read has to wait, it raises WorkTooLong. The caller must then call `begin` again at once,
     inside a `Work`.
 
     The fetch is registered as a waiter of its session until it has its response, or until the
@@ -70,11 +70,11 @@ class DelayedFetch:
         "_future",
         "_is_checking",
         "_is_due",
+        "_saved_reads",
         "_session",
         "_size",
         "_sizes",
         "_timer",
-        "_unchecked",
     )
 
     def __init__(self, fetch: Fetch, session: FetchSession, client: Session) -> None:
@@ -87,8 +87,8 @@ class DelayedFetch:
         self._backlogged: set[FetchedPartition] = set()
         self._is_checking = True  # a check runs or is scheduled, and will see all changes
         self._is_due = False
-        # The reads of a `begin` that raised TooLong, which the second `begin` reuses.
-        self._unchecked: list[PartitionRead] | None = None
+        # The reads of a `begin` that raised WorkTooLong, which the second `begin` reuses.
+        self._saved_reads: list[PartitionRead] | None = None
         session.waiters[self] = None
         client.expire_fetch = self._expire
 
@@ -96,7 +96,7 @@ class DelayedFetch:
         try:
             response = self._read()
         except BaseException as error:
-            if not isinstance(error, TooLong):
+            if not isinstance(error, WorkTooLong):
                 self._leave_session()
             raise
         if response is not None:
@@ -169,7 +169,7 @@ class DelayedFetch:
 
     def _read(self, *, may_repeat: bool = True) -> FetchResponse | None:
         fetch = self._fetch
-        reads, self._unchecked = self._unchecked, None
+        reads, self._saved_reads = self._saved_reads, None
         if reads is None:
             self._dirty.clear()
             is_due = self._is_due
@@ -181,8 +181,8 @@ class DelayedFetch:
                 return None
         try:
             are_intact = fetch.check(reads)
-        except TooLong:
-            self._unchecked = reads
+        except WorkTooLong:
+            self._saved_reads = reads
             raise
         if are_intact or not may_repeat:
             return fetch.response(reads)

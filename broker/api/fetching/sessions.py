@@ -53,11 +53,11 @@ if TYPE_CHECKING:
 EVICTION_MS: Final = 120_000
 SESSIONS_MAX: Final = 1_000
 PARTITIONS_MAX: Final = 200_000
-_PARTITION_BYTES: Final = 700
+_MEMORY_BYTES_PER_PARTITION: Final = 700
 _EPOCH_MAX: Final = 2**31 - 1
 FINAL_EPOCH: Final = -1
 INITIAL_EPOCH: Final = 0
-_BYTES_OF_TOPIC: Final = itemgetter(1)
+_get_partition_bytes: Final = itemgetter(1)
 
 
 class FetchContext(NamedTuple):
@@ -82,7 +82,7 @@ class FetchContext(NamedTuple):
         """
         known, partition.known = partition.known, offsets
         if size > 0:
-            self.session.note_records_sent(partition)
+            self.session.move_to_end_of_order(partition)
         return self.is_full or size > 0 or offsets is None or offsets != known
 
 
@@ -102,9 +102,9 @@ class FetchSessionCache:
         self._random = source
         self._sessions_max = sessions_max
         self._partitions = FairShareBudget(
-            budget.count_for(BufferKind.SESSIONS, _PARTITION_BYTES, partitions_max)
+            budget.item_limit_for(BufferKind.SESSIONS, _MEMORY_BYTES_PER_PARTITION, partitions_max)
         )
-        self._holders: ItemsByOwner[int] = ItemsByOwner()
+        self._session_ids_by_owner: ItemsByOwner[int] = ItemsByOwner()
         self._eviction_ms = eviction_ms
         self._sessions: dict[int, FetchSession] = {}
         self._open: OrderedDict[FetchSession, None] = OrderedDict()
@@ -207,7 +207,7 @@ class FetchSessionCache:
         session.used_ms = now_ms
         self._open.move_to_end(session)
         before = len(session.partitions)
-        added = sum(map(len, map(_BYTES_OF_TOPIC, topics))) // codec.partition_size - before
+        added = sum(map(len, map(_get_partition_bytes, topics))) // codec.partition_size - before
         while added > 0 and not self._partitions.allows(session.owner, added):
             if not self._evict_unused(now_ms):
                 return None
@@ -295,7 +295,7 @@ class FetchSessionCache:
             session_id = self._random.randrange(1, _EPOCH_MAX)
         session.session_id, session.is_closed = session_id, False
         self._sessions[session_id], self._open[session] = session, None
-        self._holders.add(session_id, owner)
+        self._session_ids_by_owner.add(session_id, owner)
         self._partitions.add(owner, count)
 
     def _maybe_evict(self, partition_count: int, now_ms: int, owner: str) -> bool:
@@ -305,7 +305,7 @@ class FetchSessionCache:
                 return True
             if self._evict_unused(now_ms):
                 continue
-            if not fits or (displaced := self._holders.displaced_by(owner)) is None:
+            if not fits or (displaced := self._session_ids_by_owner.displaced_by(owner)) is None:
                 return False
             self.close(displaced)
 
@@ -325,7 +325,7 @@ class FetchSessionCache:
         if not session.is_closed:
             del self._open[session]
             self._sessions.pop(session.session_id, None)
-            self._holders.discard(session.session_id)
+            self._session_ids_by_owner.discard(session.session_id)
             self._partitions.add(session.owner, -len(session.partitions))
             session.session_id, session.is_closed = NO_SESSION, True
 

@@ -22,7 +22,7 @@ from functools import cache, lru_cache
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
-from broker.api.kafka_fields import CLASSIC, FALLBACK_ERRORS, FLEXIBLE, Bytes, read_topic_id
+from broker.api.kafka_fields import CLASSIC, FAST_DECODE_ERRORS, FLEXIBLE, Bytes, read_topic_id
 from ottla.core.identifiers import Uuid
 
 if TYPE_CHECKING:
@@ -38,17 +38,17 @@ _NO_REPLICA_ID_VERSION: Final = 15
 _TRAILER_BYTES_MAX: Final = 4_096
 """The most bytes that the forgotten topics and the rack may have together."""
 
-_LIMITS: Final = Struct(">iiib")
-_INDEX: Final = Struct(">i")
+_REQUEST_LIMITS_STRUCT: Final = Struct(">iiib")
+_PARTITION_INDEX_STRUCT: Final = Struct(">i")
 _CLASSIC_PARTITION: Final = Struct(">iiq8xi")
 _FLEXIBLE_PARTITION: Final = Struct(">iiq12xix")
-_ANY_BYTES: Final = re.compile(rb".*", re.DOTALL)
-_FLEXIBLE_PARTITIONS: Final = re.compile(rb"(?:.{16}\xff{4}.{12}\0)*\0", re.DOTALL)
+_ANY_BYTES_PATTERN: Final = re.compile(rb".*", re.DOTALL)
+_FLEXIBLE_PARTITIONS_PATTERN: Final = re.compile(rb"(?:.{16}\xff{4}.{12}\0)*\0", re.DOTALL)
 """Matches partitions whose last fetched epoch is -1, if neither they nor their topic have tagged
 fields.
 """
-_FLEXIBLE_INDEXES: Final = re.compile(rb".*\0", re.DOTALL)
-_RESPONSE_START: Final = Struct(">6xi")
+_FLEXIBLE_INDEXES_PATTERN: Final = re.compile(rb".*\0", re.DOTALL)
+_RESPONSE_START_STRUCT: Final = Struct(">6xi")
 _OFFSETS: Final = Struct(">i2xqqq")
 _NO_REPLICA: Final = b"\xff" * 4
 
@@ -92,13 +92,13 @@ class Codec:
         )
         self._encode_topic: Callable[[Any], bytes] = bytes if self.by_topic_id else fields.text
         replica_id = "" if version >= _NO_REPLICA_ID_VERSION else "4x"
-        self._start = Struct(f">{replica_id}{_LIMITS.size}sii")
+        self._start = Struct(f">{replica_id}{_REQUEST_LIMITS_STRUCT.size}sii")
         partition = _FLEXIBLE_PARTITION if is_flexible else _CLASSIC_PARTITION
         self.partition_size = partition.size
         self.positions: Callable[[bytes], Iterator[Position]] = partition.iter_unpack
         """Decodes the bytes of a `Topic`."""
-        self._partitions = _FLEXIBLE_PARTITIONS if is_flexible else _ANY_BYTES
-        self._indexes = _FLEXIBLE_INDEXES if is_flexible else _ANY_BYTES
+        self._partitions = _FLEXIBLE_PARTITIONS_PATTERN if is_flexible else _ANY_BYTES_PATTERN
+        self._indexes = _FLEXIBLE_INDEXES_PATTERN if is_flexible else _ANY_BYTES_PATTERN
         self._options = lru_cache(maxsize=64)(self._decode_options)
         null = b"\0" if is_flexible else b"\xff" * 4
         no_replica = _NO_REPLICA if self._has_rack else b""
@@ -113,7 +113,7 @@ class Codec:
                 body, self._start.size, self.partition_size, self._partitions
             )
             return self._options(limits, body[at:]), session_id, session_epoch, topics
-        except FALLBACK_ERRORS:
+        except FAST_DECODE_ERRORS:
             return None
 
     def _decode_topics(
@@ -137,12 +137,16 @@ class Codec:
     def _decode_options(self, limits: bytes, trailer: bytes) -> Options:
         if len(trailer) > _TRAILER_BYTES_MAX:
             raise ValueError("too many forgotten partitions")
-        topics, at = self._decode_topics(trailer, 0, _INDEX.size, self._indexes)
+        topics, at = self._decode_topics(trailer, 0, _PARTITION_INDEX_STRUCT.size, self._indexes)
         rack_id, at = self._fields.read_text(trailer, at) if self._has_rack else ("", at)
         if at > len(trailer) or trailer[at:] != self._fields.no_tags:
             raise ValueError("tagged fields, or another length")
-        forgotten = [(key, index) for key, data in topics for (index,) in _INDEX.iter_unpack(data)]
-        max_wait_ms, min_bytes, max_bytes, isolation_level = _LIMITS.unpack(limits)
+        forgotten = [
+            (key, index)
+            for key, data in topics
+            for (index,) in _PARTITION_INDEX_STRUCT.iter_unpack(data)
+        ]
+        max_wait_ms, min_bytes, max_bytes, isolation_level = _REQUEST_LIMITS_STRUCT.unpack(limits)
         return Options(max_wait_ms, min_bytes, max_bytes, isolation_level, rack_id, (*forgotten,))
 
     def encode_partition(
@@ -156,7 +160,7 @@ class Codec:
     ) -> bytes:
         """Return a response with these encoded partitions."""
         count, no_tags = self._fields.count, self._fields.no_tags
-        parts = [_RESPONSE_START.pack(session_id), count(len(topics))]
+        parts = [_RESPONSE_START_STRUCT.pack(session_id), count(len(topics))]
         for topic, partitions in topics:
             parts += (self._encode_topic(topic), count(len(partitions)), *partitions, no_tags)
         return b"".join((*parts, no_tags))

@@ -69,7 +69,9 @@ def describe(
         request.permission_type,
     )
     resources: dict[tuple[ResourceType, PatternType, str], DescribeAclsResource] = {}
-    has_subjects = acl_filter.resource is ResourceType.SUBJECT or _knows_subjects(context.session)
+    has_subjects = acl_filter.resource is ResourceType.SUBJECT or _supports_subject_acls(
+        context.session
+    )
     for acl in filter(acl_filter.matches, paced([*services.metadata.state.acls])):
         if acl.resource is ResourceType.SUBJECT and not has_subjects:
             continue
@@ -118,7 +120,7 @@ async def delete(
     valid = [acl_filter for acl_filter in filters if isinstance(acl_filter, AclFilter)]
     subject_filters = {}
     if (
-        _knows_subjects(context.session)
+        _supports_subject_acls(context.session)
         and finalized_level(services.metadata.state) >= Level.SCHEMAS
     ):
         subject_filters = {
@@ -157,7 +159,7 @@ def fail_delete(
     )
 
 
-def _knows_subjects(session: Session) -> bool:
+def _supports_subject_acls(session: Session) -> bool:
     """Whether the client can read SUBJECT: Ottla's web console, or its client from version 0.3."""
     if session.mechanism == "HTTP":
         return True
@@ -248,7 +250,7 @@ HANDLERS = (
         3,
         describe,
         access=(Access(Operation.DESCRIBE, ResourceType.CLUSTER),),
-        sliced=True,
+        always_runs_in_time_slices=True,
     ),
     HandlerSpec(
         ApiKey.CREATE_ACLS,
@@ -265,6 +267,6 @@ HANDLERS = (
         delete,
         fail_delete,
         access=(Access(Operation.ALTER, ResourceType.CLUSTER),),
-        sliced=True,
+        always_runs_in_time_slices=True,
     ),
 )

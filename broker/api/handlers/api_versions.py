@@ -81,7 +81,7 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
             context.session.client_software = f"{name}/{version}"
             if not (_SOFTWARE_PATTERN.fullmatch(name) and _SOFTWARE_PATTERN.fullmatch(version)):
                 return ApiVersionsResponse(error_code=int(ErrorCode.INVALID_REQUEST))
-        code = _destination_code(services, request)
+        code = _cluster_and_node_error_code(services, request)
         if code is not ErrorCode.NONE:
             return ApiVersionsResponse(error_code=int(code))
         # Clients below version 4 fail on a supported feature whose range begins with 0.
@@ -120,7 +120,9 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
     )
 
 
-def _destination_code(services: BrokerServices, request: ApiVersionsRequest) -> ErrorCode:
+def _cluster_and_node_error_code(
+    services: BrokerServices, request: ApiVersionsRequest
+) -> ErrorCode:
     """Check the cluster and node that the client expects. A request must name both or neither."""
     if (request.cluster_id is None) != (request.node_id == -1):
         return ErrorCode.INVALID_REQUEST

@@ -208,5 +208,5 @@ HANDLER = HandlerSpec(
         _DESCRIBE_CONFIGS,
     ),
     throttles_in_response=True,
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

@@ -16,9 +16,9 @@ import math
 from collections import OrderedDict, defaultdict
 from typing import Final, Protocol
 
-INTERVAL_S_MIN: Final = 0.01
+CHECK_INTERVAL_SECONDS_MIN: Final = 0.01
 """The shortest time between two checks for expired requests. A request expires at most so late."""
-INTERVAL_S_MAX: Final = 5.0
+CHECK_INTERVAL_SECONDS_MAX: Final = 5.0
 """The longest time between two checks. A check also removes the queues that are empty."""
 
 
@@ -47,7 +47,7 @@ class Deadlines:
     def add(self, request: Expiring, timeout_ms: int) -> None:
         deadline_s = asyncio.get_running_loop().time() + timeout_ms / 1000
         self._by_timeout[timeout_ms][request] = deadline_s
-        if deadline_s + INTERVAL_S_MIN < self._due_s:
+        if deadline_s + CHECK_INTERVAL_SECONDS_MIN < self._due_s:
             self._start_timer(deadline_s)
 
     def discard(self, request: Expiring, timeout_ms: int) -> None:
@@ -66,7 +66,7 @@ class Deadlines:
         if self._timer is not None:
             self._timer.cancel()
         loop = asyncio.get_running_loop()
-        self._due_s = min(due_s, loop.time() + INTERVAL_S_MAX)
+        self._due_s = min(due_s, loop.time() + CHECK_INTERVAL_SECONDS_MAX)
         self._timer = loop.call_at(self._due_s, self._expire)
 
     def _expire(self) -> None:
@@ -81,6 +81,6 @@ class Deadlines:
                 del self._by_timeout[timeout_ms]
         self._timer, self._due_s = None, math.inf
         if self._by_timeout:
-            self._start_timer(max(next_s, now_s + INTERVAL_S_MIN))
+            self._start_timer(max(next_s, now_s + CHECK_INTERVAL_SECONDS_MIN))
         for request in expired:
             request.expire()

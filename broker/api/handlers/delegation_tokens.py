@@ -282,6 +282,6 @@ HANDLERS = (
         3,
         describe,
         access=(_DESCRIBE, _DESCRIBE_USER_TOKENS),
-        sliced=True,
+        always_runs_in_time_slices=True,
     ),
 )

@@ -64,5 +64,5 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(Access(Operation.DELETE, ResourceType.GROUP),),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

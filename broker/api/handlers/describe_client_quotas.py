@@ -111,5 +111,5 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(Access(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER),),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

@@ -13,7 +13,7 @@ Clients cannot connect to a controller-only node. They can ask any broker for th
 of such a node. The broker asks the active controller, which tracks the version of each voter.
 
 A request for a group can also name pseudo-settings. They report a share group's unfinished
-deliveries (`InFlightEntries`), or how long a consumer has been idle (silence.py). Some reserved
+deliveries (`ShareInFlightConfigEntries`), or how long a consumer has been idle (silence.py). Some reserved
 names of topics and brokers select admin requests that only Ottla has, which older clients send in
 this form (calls/old_form.py).
 """
@@ -40,7 +40,7 @@ from broker.api.configs.resources import (
     check_name,
     kind_of,
 )
-from broker.api.handlers.silence import silence_entries
+from broker.api.handlers.silence import consumer_idle_time_entries
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Operation, ResourceType
 from broker.api.security.visible_topics import VisibleTopics
@@ -80,7 +80,7 @@ if TYPE_CHECKING:
     from controller.generated import control_pb2
 
 
-class InFlightEntries:
+class ShareInFlightConfigEntries:
     """Creates the entries that report a share group's records in flight, for one request.
 
     The entries show a group's progress, so they also need the rights of DescribeShareGroupOffsets:
@@ -149,9 +149,13 @@ It is enough for all settings of 100,000 topics.
 CONTROLLER_TIMEOUT_MS: Final = 10_000
 _TOPIC_TYPE: Final = 2
 _BROKER_TYPE: Final = 4
-_HIDDEN_CHECK_RESOURCE: Final = (_BROKER_TYPE, HIDDEN)
-_CALL_RESOURCES: Final = ((_TOPIC_TYPE, LISTING), (_BROKER_TYPE, USERS), (_BROKER_TYPE, REGISTRY))
-VoterReports: TypeAlias = "Mapping[str, tuple[control_pb2.Software, str | None]]"
+_HIDDEN_BY_ACLS_PSEUDO_RESOURCE: Final = (_BROKER_TYPE, HIDDEN)
+_OTTLA_PSEUDO_RESOURCES: Final = (
+    (_TOPIC_TYPE, LISTING),
+    (_BROKER_TYPE, USERS),
+    (_BROKER_TYPE, REGISTRY),
+)
+SoftwareAndProblemsByVoter: TypeAlias = "Mapping[str, tuple[control_pb2.Software, str | None]]"
 """Each voter's software version by node id. The active controller's entry also has its problems."""
 
 DefaultEntries: TypeAlias = dict[tuple[str, str], DescribeConfigsResourceResult]
@@ -170,11 +174,11 @@ def handle(
     services: BrokerServices, context: RequestContext, request: DescribeConfigsRequest
 ) -> Reply[DescribeConfigsResponse]:
     if [(resource.resource_type, resource.resource_name) for resource in request.resources[:2]] == [
-        _HIDDEN_CHECK_RESOURCE
+        _HIDDEN_BY_ACLS_PSEUDO_RESOURCE
     ]:
-        from broker.api.handlers.calls.old_form import describe_hidden
+        from broker.api.handlers.calls.old_form import describe_whether_acls_hide_entries
 
-        return describe_hidden(services, context.session, request.resources[0])
+        return describe_whether_acls_hide_entries(services, context.session, request.resources[0])
     if any(_may_be_controller(services, resource) for resource in paced(request.resources)):
         return _respond_with_controllers(services, context, request)
     response = _respond(services, context, request, {})
@@ -229,10 +233,10 @@ def _respond(
     services: BrokerServices,
     context: RequestContext,
     request: DescribeConfigsRequest,
-    voters: VoterReports,
+    voters: SoftwareAndProblemsByVoter,
 ) -> DescribeConfigsResponse:
     view = ConfigView(services.node_id, services.settings, services.metadata.state)
-    in_flight = InFlightEntries(services, context.session)
+    in_flight = ShareInFlightConfigEntries(services, context.session)
     defaults: DefaultEntries = {}
     entries_left = ENTRIES_MAX
     results = []
@@ -246,8 +250,8 @@ def _respond(
                     ErrorCode.INVALID_REQUEST,
                     f"a response has at most {ENTRIES_MAX} settings: ask for fewer resources",
                 )
-            if (resource.resource_type, resource.resource_name) in _CALL_RESOURCES:
-                entries = _call_entries(services, context.session, resource)
+            if (resource.resource_type, resource.resource_name) in _OTTLA_PSEUDO_RESOURCES:
+                entries = _pseudo_resource_entries(services, context.session, resource)
             else:
                 check_access(
                     services.authorizer,
@@ -261,7 +265,7 @@ def _respond(
             if resource.resource_type == GROUP_TYPE and resource.configuration_keys:
                 group_id, names = resource.resource_name, resource.configuration_keys
                 entries += in_flight.of_group(group_id, names)
-                entries += silence_entries(services, context.session, group_id, names)
+                entries += consumer_idle_time_entries(services, context.session, group_id, names)
             result.configs = entries
         except ProtocolError as error:
             result.error_code, result.error_message = int(error.code), error.message
@@ -286,7 +290,7 @@ def _hide_topics(
             entry.value = visible.report(entry.value)
 
 
-def _call_entries(
+def _pseudo_resource_entries(
     services: BrokerServices, session: Session, resource: DescribeConfigsResource
 ) -> list[DescribeConfigsResourceResult]:
     from broker.api.handlers.calls import old_form
@@ -314,7 +318,7 @@ def _describe(
     services: BrokerServices,
     resource: DescribeConfigsResource,
     view: ConfigView,
-    voters: VoterReports,
+    voters: SoftwareAndProblemsByVoter,
     defaults: DefaultEntries,
 ) -> list[DescribeConfigsResourceResult]:
     kind, name = kind_of(resource.resource_type), resource.resource_name
@@ -377,5 +381,5 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=access_to_configs(Operation.DESCRIBE_CONFIGS),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

@@ -115,5 +115,5 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(Access(Operation.DESCRIBE, ResourceType.GROUP),),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

@@ -103,5 +103,5 @@ HANDLER = HandlerSpec(
             note="Versions 1 and 2 return an empty list without an error.",
         ),
     ),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

@@ -86,5 +86,5 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(Access(Operation.READ, ResourceType.TOPIC),),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

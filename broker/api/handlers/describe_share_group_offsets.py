@@ -153,5 +153,5 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(Access(Operation.DESCRIBE, ResourceType.GROUP), _DESCRIBE_TOPIC),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

@@ -175,5 +175,5 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(_DESCRIBE,),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

@@ -90,5 +90,5 @@ HANDLER = HandlerSpec(
         Access(Operation.DESCRIBE, ResourceType.TRANSACTIONAL_ID),
         _DESCRIBE_TOPIC,
     ),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

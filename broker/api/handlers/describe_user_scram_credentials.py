@@ -75,5 +75,5 @@ HANDLER = HandlerSpec(
     0,
     handle,
     access=(Access(Operation.DESCRIBE, ResourceType.CLUSTER),),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

@@ -94,5 +94,5 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(Access(Operation.ALTER, ResourceType.CLUSTER),),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

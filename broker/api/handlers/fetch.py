@@ -34,7 +34,7 @@ REPLICA_NOT_AVAILABLE, which does not end the wait. The same holds for a damaged
 repaired. Old records are checked for damage just before the response is created.
 
 A `Work` runs a long function in slices, and lets other tasks run at each `pause`. A fetch begins
-without one. Code that would have to pause then raises `TooLong`, and the fetch is repeated inside a
+without one. Code that would have to pause then raises `WorkTooLong`, and the fetch is repeated inside a
 `Work`.
 """
 
@@ -69,7 +69,7 @@ from ottla.protocol.messages.fetch_response import (
 )
 from storage.lookups import NotDownloaded, run_lookup_or_pause, run_lookup_without_waiting
 from storage.process.memory import budget
-from storage.process.slicing import TooLong, current_work, paced, pause, start, wait
+from storage.process.slicing import WorkTooLong, current_work, paced, pause, start, wait
 from storage.segments.checking import PIECE_BYTES, check_slice, needs_check
 from storage.segments.slices import MemorySlice
 
@@ -88,11 +88,11 @@ _REMOTE_BYTES_MAX: Final = 8 << 20
 
 Such records are copied into the response in memory.
 """
-_CHECK_MS_MAX: Final = 250
+_DAMAGE_CHECK_MS_MAX: Final = 250
 _CHECKED_BYTES_MIN: Final = 8 << 20
 """The bytes of old records that a fetch may check for damage, however long that takes.
 
-Once a check has reached both this size and `_CHECK_MS_MAX`, the old records of further partitions
+Once a check has reached both this size and `_DAMAGE_CHECK_MS_MAX`, the old records of further partitions
 wait for the next fetch.
 """
 _IN_MEMORY_RECORD_TYPES: Final = (MessageSet, MemorySlice)
@@ -141,7 +141,7 @@ def serve(
     if context.api_version > MESSAGE_SET_VERSION_MAX:  # the usual fetch needs no `Work` of its own
         try:
             return poll.begin()
-        except TooLong:
+        except WorkTooLong:
             pass
     reply = start(poll.begin)
     if not isinstance(reply, Coroutine):
@@ -306,9 +306,9 @@ class Fetch:
         self._key = self._reader.current_key()  # rights may have changed during the wait
         touched = session.partitions if is_full or session.reader != self._key else session.changed
         if len(touched) > _SMALL_SESSION_MAX and current_work() is None:
-            raise TooLong
+            raise WorkTooLong
         changed, reads, read_count, bytes_left = (
-            session.to_read(self._key),
+            session.partitions_to_read(self._key),
             [],
             0,
             self._reader.bytes_max,
@@ -322,7 +322,7 @@ class Fetch:
                 found = run_lookup_without_waiting(
                     partial(self._read_partitions, group, bytes_left)
                 )
-            except TooLong:
+            except WorkTooLong:
                 found = [self.read(group[0], bytes_left, bytes_left == self._reader.bytes_max)]
             read_count += len(found)
             for read in found:
@@ -386,9 +386,9 @@ class Fetch:
         if not unchecked:
             return True
         if current_work() is None and sum(read.size for read in unchecked) > PIECE_BYTES // 4:
-            raise TooLong
+            raise WorkTooLong
         clock, size, are_intact = self._services.clock, 0, True
-        ends_ms = clock.now_ms() + _CHECK_MS_MAX
+        ends_ms = clock.now_ms() + _DAMAGE_CHECK_MS_MAX
         for read in paced(unchecked):
             log_slice, partition = cast("LogSlice", read.records), cast("Partition", read.partition)
             if size >= _CHECKED_BYTES_MIN and clock.now_ms() >= ends_ms:
@@ -415,7 +415,7 @@ class Fetch:
         verdict = None
         if not confirmation.is_confirmed():
             if current_work() is None:
-                raise TooLong
+                raise WorkTooLong
             verdict = wait(confirmation.wait(is_read=True))
         state = self._services.metadata.state
         for read, replica, leader_epoch in paced(claims):
@@ -575,7 +575,7 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(READ_TOPIC,),
-    sends_parts=True,
+    sends_file_ranges=True,
     throttles_in_response=True,
-    sliced_if=_has_large_session,
+    runs_in_time_slices_if=_has_large_session,
 )

@@ -57,7 +57,7 @@ _ACCESS_BY_KEY_TYPE: Final = {
     _TRANSACTION_KEY_TYPE: _DESCRIBE_TRANSACTION,
     _SHARE_KEY_TYPE: _CLUSTER_ACTION,
 }
-_CHARACTERS_PER_STEP: Final = 64
+_KEY_CHARACTERS_PER_WORK_STEP: Final = 64
 """How many characters of a key count as one step of work for `pause`, which lets other tasks run
 after enough steps. A long key is slow, because it is hashed character by character.
 """
@@ -107,7 +107,7 @@ def _find_coordinators(
 ) -> FindCoordinatorResponse:
     coordinators = []
     for key in _keys(request, context.api_version):
-        pause(1 + len(key) // _CHARACTERS_PER_STEP)
+        pause(1 + len(key) // _KEY_CHARACTERS_PER_WORK_STEP)
         try:
             coordinators.append(_coordinator_entry(services, context, request, key))
         except ProtocolError as error:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from broker.api.configs.changes import Outcome, alter_resources, response_entries
 from broker.api.configs.group_bounds import GroupBounds
 from broker.api.configs.resources import access_to_configs, check_access
-from broker.api.handlers.calls.old_form import embedded_call, serve_in_old_form
+from broker.api.handlers.calls.old_form import embedded_call, serve_call_via_alter_configs
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
@@ -40,7 +40,7 @@ async def handle(
 ) -> IncrementalAlterConfigsResponse:
     if (call := embedded_call(request)) is not None:
         name = request.resources[0].resource_name
-        return await serve_in_old_form(services, context.session, call, name)
+        return await serve_call_via_alter_configs(services, context.session, call, name)
     outcomes = await alter_resources(
         services.controller,
         GroupBounds(services.settings),

@@ -101,5 +101,5 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(Access(Operation.READ, ResourceType.GROUP),),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

@@ -70,5 +70,5 @@ HANDLER = HandlerSpec(
     1,
     handle,
     access=(Access(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER),),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

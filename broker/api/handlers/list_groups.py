@@ -48,4 +48,6 @@ async def handle(
     )
 
 
-HANDLER = HandlerSpec(ApiKey.LIST_GROUPS, 0, 5, handle, access=(_DESCRIBE,), sliced=True)
+HANDLER = HandlerSpec(
+    ApiKey.LIST_GROUPS, 0, 5, handle, access=(_DESCRIBE,), always_runs_in_time_slices=True
+)

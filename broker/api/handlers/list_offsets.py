@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from broker.replication.interfaces import ReadableLog
     from broker.replication.partition import Partition
 
-_SEARCH_STEPS: Final = 32
+_WORK_STEPS_PER_SEARCH: Final = 32
 """How many steps of work a search by timestamp counts as for `pause`, which lets other tasks run.
 """
 _DEBUGGING_REPLICA_ID: Final = -2
@@ -59,7 +59,7 @@ _MAX_TIMESTAMP: Final = -3
 _EARLIEST_LOCAL: Final = -4
 _LATEST_TIERED: Final = -5
 _EARLIEST_PENDING: Final = -6
-_SINCE_VERSION: Final = {
+_FIRST_VERSION_BY_TIMESTAMP: Final = {
     _MAX_TIMESTAMP: 7,
     _EARLIEST_LOCAL: 8,
     _LATEST_TIERED: 9,
@@ -109,7 +109,7 @@ def _partition_result(
         )
 
     if requested.timestamp >= 0 or requested.timestamp == _MAX_TIMESTAMP:
-        pause(_SEARCH_STEPS)
+        pause(_WORK_STEPS_PER_SEARCH)
     try:
         timestamp, offset, leader_epoch = run_lookup_or_pause(look_up)
     except ProtocolError as error:
@@ -151,27 +151,34 @@ def _find_offset(
     log, tiered = partition.consumer_view.readable_log, partition.consumer_view.tiered_log
     if timestamp == _EARLIEST:
         if tiered is not None:
-            tiered.check_known()
+            tiered.check_start_offset_known()
         return _offset_result(log, partition.consumer_view.start_offset)
-    if timestamp == _EARLIEST_LOCAL and version >= _SINCE_VERSION[timestamp]:
+    if timestamp == _EARLIEST_LOCAL and version >= _FIRST_VERSION_BY_TIMESTAMP[timestamp]:
         return _offset_result(
             log, max(partition.consumer_view.start_offset, partition.log_start_offset)
         )
-    if timestamp >= 0 or timestamp == _LATEST or version >= _SINCE_VERSION.get(timestamp, 128):
+    if (
+        timestamp >= 0
+        or timestamp == _LATEST
+        or version >= _FIRST_VERSION_BY_TIMESTAMP.get(timestamp, 128)
+    ):
         _check_high_watermark_is_known(partition, version)
     end_offset = (
         partition.consumer_view.last_stable_offset if committed_only else partition.high_watermark
     )
     if timestamp == _LATEST:
         return -1, end_offset, partition.leader_epoch
-    if timestamp in (_LATEST_TIERED, _EARLIEST_PENDING) and version >= _SINCE_VERSION[timestamp]:
+    if (
+        timestamp in (_LATEST_TIERED, _EARLIEST_PENDING)
+        and version >= _FIRST_VERSION_BY_TIMESTAMP[timestamp]
+    ):
         archived_end = None if tiered is None else tiered.archived_end_offset()
         if timestamp == _LATEST_TIERED or tiered is None:
             return (-1, -1, -1) if archived_end is None else _offset_result(log, archived_end - 1)
         return _offset_result(log, archived_end or log.log_start_offset)
     attempt_end_offsets.append(end_offset)
     end_offset = min(attempt_end_offsets)
-    if timestamp == _MAX_TIMESTAMP and version >= _SINCE_VERSION[timestamp]:
+    if timestamp == _MAX_TIMESTAMP and version >= _FIRST_VERSION_BY_TIMESTAMP[timestamp]:
         found = log.max_timestamp_offset(end_offset)
     elif timestamp >= 0:
         found = log.offset_for_timestamp(timestamp, end_offset)

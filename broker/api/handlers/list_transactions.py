@@ -62,4 +62,6 @@ async def handle(
     )
 
 
-HANDLER = HandlerSpec(ApiKey.LIST_TRANSACTIONS, 0, 2, handle, access=(_DESCRIBE,), sliced=True)
+HANDLER = HandlerSpec(
+    ApiKey.LIST_TRANSACTIONS, 0, 2, handle, access=(_DESCRIBE,), always_runs_in_time_slices=True
+)

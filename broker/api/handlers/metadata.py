@@ -32,7 +32,7 @@ from broker.api.discovery.endpoints import controller_for_clients, last_endpoint
 from broker.api.discovery.referral import (
     close_after_response,
     disconnect_stuck_client,
-    refer_to_others,
+    refer_client_to_other_brokers,
 )
 from broker.api.handlers.spec import (
     CloseConnection,
@@ -125,19 +125,23 @@ def handle(
             context.session, topics, state, isolation_verdict, services.clock.now_ms()
         )
     if verdict and confirmation and (confirmation.is_refusing or not verdict.confirms_absence):
-        return _referral_response(services, context, requested, verdict, confirmation.survey)
+        return _ask_another_broker_response(
+            services, context, requested, verdict, confirmation.survey
+        )
     if requested.topics is not None:
         missing = _topics_to_create(services, request, context.api_version, requested.topics)
         if missing:
             return _create_and_respond(services, context, requested, missing)
     if services.peers is not None:
-        check = services.peers.check(_leaders(services.metadata.state, requested.topics))
+        check = services.peers.check(
+            _possible_leader_ids(services.metadata.state, requested.topics)
+        )
         if check is not None:
             return _check_and_respond(services, context, requested, check)
     return _cached_response(services, context, requested)
 
 
-def _referral_response(
+def _ask_another_broker_response(
     services: BrokerServices,
     context: RequestContext,
     requested: _RequestKey,
@@ -150,7 +154,9 @@ def _referral_response(
         raise CloseConnection(reason)  # the response cannot mark a list of all topics as incomplete
     response = _response(services, context, requested, {})
     state = services.metadata.state
-    if refer_to_others(response, state, verdict, serves_partition=survey.serves_partition):
+    if refer_client_to_other_brokers(
+        response, state, verdict, serves_partition=survey.serves_partition
+    ):
         close_after_response(context.session, reason)
         for topic in paced(response.topics):
             for entry in paced(topic.partitions):
@@ -208,12 +214,14 @@ async def _check_and_respond(
     await check
     # Many requests resume after the same check. Spread them over several iterations of the event
     # loop.
-    await services.metadata_turns.wait(services.clock)
+    await services.metadata_request_pacer.wait(services.clock)
     reply = _cached_response(services, context, requested)
     return await reply if isinstance(reply, Awaitable) else reply
 
 
-def _leaders(state: ClusterState, requested: tuple[str | Uuid, ...] | None) -> Iterable[int]:
+def _possible_leader_ids(
+    state: ClusterState, requested: tuple[str | Uuid, ...] | None
+) -> Iterable[int]:
     """Return the brokers that the response may name as leaders."""
     if requested is None:
         return tuple(state.brokers)
@@ -490,5 +498,5 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(_DESCRIBE, _CREATE, DESCRIBE_CLUSTER_OPERATIONS),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

@@ -324,5 +324,5 @@ HANDLER = HandlerSpec(
         Access(Operation.DESCRIBE, ResourceType.GROUP),
         _DESCRIBE_TOPIC,
     ),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

@@ -63,7 +63,7 @@ def handle(
         batches,
     )
     produce.unknown_ids = unknown_ids
-    return produce.reply() if produce.append_at_once() else produce.continue_in_slices()
+    return produce.reply() if produce.try_append_without_waiting() else produce.continue_in_slices()
 
 
 def fail(

@@ -8,7 +8,7 @@ and at once if possible. A batch may have to wait before its append:
 - until its records are decoded and validated, if the topic's settings require that
   (storage/log/message_rules.py, broker/schemas/validation.py).
 
-The first attempt raises `TooLong` at such a batch. The request then continues with that batch
+The first attempt raises `WorkTooLong` at such a batch. The request then continues with that batch
 inside a `Work`, which runs a function in *slices* and lets other tasks run between them. The
 connection serves nothing else meanwhile. No other task runs between the append and its checks of
 leadership, sequence and transaction.
@@ -48,14 +48,14 @@ from ottla.protocol.messages.produce_response import (
 )
 from ottla.record.batch import ATTRIBUTES_POSITION, HEADER_SIZE, TRANSACTIONAL_BIT, read_header
 from storage.log.message_rules import PreparedBatch, prepare
-from storage.log.validation import needs_preparing
+from storage.log.validation import needs_slow_preparation
 from storage.process.direct_future import DirectFuture
 from storage.process.slicing import (
-    AT_ONCE,
-    SLICED,
+    NEVER_PAUSING_PACE,
+    PAUSING_PACE,
     STEPS_BEFORE_FIRST_PAUSE,
     Pace,
-    TooLong,
+    WorkTooLong,
     detach,
     start,
     wait,
@@ -99,7 +99,9 @@ class Batch:
             self, acks, appended.last_offset + 1, appended.leader_epoch
         )
 
-    def wait_after_admission(self, partition: Partition, append: asyncio.Future[Appended]) -> None:
+    def wait_after_transactional_append(
+        self, partition: Partition, append: asyncio.Future[Appended]
+    ) -> None:
         """Continue with `wait` once a transactional batch has been appended, or fail the batch."""
         is_cancelled = append.cancelled()
         error = ProtocolError(ErrorCode.REQUEST_TIMED_OUT) if is_cancelled else append.exception()
@@ -115,13 +117,13 @@ class Batch:
     def finish(self, result: None) -> None:
         request, self.request = self.request, None
         if request is not None:
-            request.count_down()
+            request.finish_one_wait()
 
     def fail(self, error: ProtocolError) -> None:
         cast(Produce, self.request).note_error(self, error)
         self.finish(None)
 
-    def leave_partition(self) -> None:
+    def stop_waiting_for_commit(self) -> None:
         """Stop waiting, so that a partition that cannot commit does not collect waiters."""
         if self.request is not None and self._waiter_id is not None:
             self._partition.requests.forget(self._waiter_id)
@@ -159,7 +161,7 @@ class Produce:
 
     # ---- appends
 
-    def append_at_once(self) -> bool:
+    def try_append_without_waiting(self) -> bool:
         """Append the batches that need no wait, and return whether all are done.
 
         If not, `continue_in_slices` has to do the rest. With acks=0, an error raises
@@ -169,7 +171,7 @@ class Produce:
             return False
         try:
             self._append_all(None)
-        except TooLong:
+        except WorkTooLong:
             return False
         return True
 
@@ -177,8 +179,8 @@ class Produce:
         """Append the remaining batches inside a `Work`, and return the reply."""
 
         def append_and_reply() -> Reply[ProduceResponse | None]:
-            self._append_all(SLICED)
-            return self.reply(SLICED)
+            self._append_all(PAUSING_PACE)
+            return self.reply(PAUSING_PACE)
 
         reply = start(append_and_reply)
         if not isinstance(reply, Coroutine):
@@ -189,7 +191,7 @@ class Produce:
     def _append_all(self, pace: Pace | None) -> None:
         """Append the remaining batches in order.
 
-        Without `pace`, raises TooLong at a batch that has to wait, and leaves that batch unchanged.
+        Without `pace`, raises WorkTooLong at a batch that has to wait, and leaves that batch unchanged.
         """
         for batch in self.batches[self._next_batch :]:
             if pace is not None:
@@ -224,12 +226,14 @@ class Produce:
         else:
             appended = partition.append(records, acks=self.acks, prepared=prepared)
         if len(self.batches) == 1 and pace is None and log is not None:
-            log.directory.writer.write_if_alone()
+            log.directory.writer.write_now_if_single_append()
         if self.acks:
             batch.request = self
             self._pending_count += 1
             if isinstance(appended, asyncio.Future):
-                appended.add_done_callback(partial(batch.wait_after_admission, partition))
+                appended.add_done_callback(
+                    partial(batch.wait_after_transactional_append, partition)
+                )
             else:
                 batch.wait(partition, appended, self.acks)
 
@@ -245,7 +249,7 @@ class Produce:
 
     def _wait_for_partition(self, batch: Batch, pace: Pace | None) -> Partition:
         if pace is None:
-            raise TooLong from None
+            raise WorkTooLong from None
         if self._new_partitions is None:
             self._new_partitions = NewPartitionWait(self._services, self._session, self._timeout_ms)
         self._new_partitions.wait_for(batch.topic, batch.index)
@@ -253,7 +257,7 @@ class Produce:
 
     def _wait_for_disk(self, log: Log, pace: Pace | None) -> None:
         if pace is None:
-            raise TooLong
+            raise WorkTooLong
         if self._may_wait_for_disk:
             self._may_wait_for_disk = False
             wait(log.directory.writer.catch_up())
@@ -282,16 +286,16 @@ class Produce:
     ) -> PreparedBatch | None:
         """Decode and validate the records, if the topic's settings require that."""
         prepared, timestamp_ms = None, self._services.clock.timestamp_ms()
-        if needs_preparing(records, log.config, timestamp_ms) and partition.is_leader:
+        if needs_slow_preparation(records, log.config, timestamp_ms) and partition.is_leader:
             if pace is None:
-                raise TooLong
+                raise WorkTooLong
             prepared = prepare(records, log.config, timestamp_ms, pace)
         if not log.config.schema_rules or not partition.is_leader:
             return prepared
         if self._services.schemas is None:  # the node is still starting
             raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         validator, topic = self._services.schemas().validator, partition.topic
-        if pace is None and validator.accepts_at_once(topic, records, log.config):
+        if pace is None and validator.accepts_on_fast_path(topic, records, log.config):
             return prepared
         prepared = validator.prepare(topic, records, prepared, log.config, timestamp_ms, pace)
         if isinstance(prepared.outcome, RecordsRefused):
@@ -346,9 +350,9 @@ class Produce:
         self._on_done = on_done
         if self._pending_count > 1:
             self._services.deadlines.add(self, self._timeout_ms)
-        self.count_down()
+        self.finish_one_wait()
 
-    def count_down(self) -> None:
+    def finish_one_wait(self) -> None:
         """Count one finished wait. After the last one, call the callback of `when_done`."""
         self._pending_count -= 1
         if not self._pending_count:
@@ -360,21 +364,21 @@ class Produce:
 
     def _time_out(self) -> None:
         for batch in self.batches:
-            SLICED.step(1)
+            PAUSING_PACE.step(1)
             if batch.request is not None:
-                batch.leave_partition()
+                batch.stop_waiting_for_commit()
                 batch.fail(ProtocolError(ErrorCode.REQUEST_TIMED_OUT, _TIMEOUT_MESSAGE))
 
     def cancel(self) -> None:
         """Stop waiting, since nobody reads the response. `on_done` is not called."""
         self._services.deadlines.discard(self, self._timeout_ms)
         for batch in self.batches:
-            batch.leave_partition()
+            batch.stop_waiting_for_commit()
             batch.request = None
 
     # ---- the response
 
-    def reply(self, pace: Pace = AT_ONCE) -> Reply[ProduceResponse | None]:
+    def reply(self, pace: Pace = NEVER_PAUSING_PACE) -> Reply[ProduceResponse | None]:
         """Return the response or its future. Call this after the appends."""
         if not self.acks:
             return None
@@ -385,7 +389,7 @@ class Produce:
         self.when_done(partial(_respond, future))
         return future
 
-    def response(self, pace: Pace = AT_ONCE) -> ProduceResponse:
+    def response(self, pace: Pace = NEVER_PAUSING_PACE) -> ProduceResponse:
         response, topic = ProduceResponse(), None
         endpoints: dict[int, NodeEndpoint] = {}
         for batch in self.batches:
@@ -436,7 +440,7 @@ def _respond(future: DirectFuture[ProduceResponse], request: Produce) -> None:
     if len(request.batches) <= BATCHES_AT_ONCE_MAX:
         future.finish(request.response())
     else:
-        future.get_loop().call_soon(detach, lambda: future.finish(request.response(SLICED)))
+        future.get_loop().call_soon(detach, lambda: future.finish(request.response(PAUSING_PACE)))
 
 
 def _topic_response(topic: str | bytes) -> TopicProduceResponse:

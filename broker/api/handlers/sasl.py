@@ -28,7 +28,7 @@ from broker.api.security.sasl.exchange import (
     AuthenticationUnavailable,
     Challenge,
     Exchange,
-    Proof,
+    VerifiedIdentity,
 )
 from broker.api.security.sasl.plain import PlainExchange
 from ottla.core.clock import client_timestamp_ms, node_timestamp_ms
@@ -115,9 +115,9 @@ async def _process_token(
         if isinstance(outcome, Challenge):
             return SaslAuthenticateResponse(error_message=None, auth_bytes=outcome.token)
         await slow_down(is_right=True)
-        _check_not_cut_off(services, outcome)
+        _check_user_not_blocked(services, outcome)
         timestamp_ms = clock.timestamp_ms() if outcome.by_token else client_timestamp_ms(clock)
-        lifetime_ms = sasl.on_proof(outcome, clock.now_ms(), timestamp_ms)
+        lifetime_ms = sasl.on_identity_verified(outcome, clock.now_ms(), timestamp_ms)
     except AuthenticationUnavailable as error:
         # Clients treat every error code as a wrong password. If the connection closes instead, they
         # reconnect and try again.
@@ -132,7 +132,7 @@ async def _process_token(
     )
 
 
-def _check_not_cut_off(services: BrokerServices, proof: Proof) -> None:
+def _check_user_not_blocked(services: BrokerServices, proof: VerifiedIdentity) -> None:
     """Raise AuthenticationFailed if the user is cut off, or the token predates a cut-off.
 
     A *cut-off* is an administrator's order that ends and blocks all access of a user. `proof` is

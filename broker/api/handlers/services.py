@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from broker.control.settings import ControlSettings
     from broker.coordinators.groups.group_coordinator import GroupCoordinator
     from broker.coordinators.groups.settings import GroupSettings
-    from broker.coordinators.transactions.admission import Admissions
+    from broker.coordinators.transactions.admission import TransactionVerifier
     from broker.coordinators.transactions.interfaces import TransactionGate
     from broker.coordinators.transactions.marker_writer import MarkerWriter
     from broker.coordinators.transactions.producer_limit import ProducerLimit
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from broker.replication.remote_ends import RemoteOffsetCache
     from broker.schemas.follower import SchemaFollower
     from broker.settings.node import IdentitySettings
-    from broker.shares.lazy import LazyShareGroups, Shares
+    from broker.shares.lazy import LazyShareGroups, LazyShareLeader
     from broker.shares.state.interfaces import ShareStates
     from broker.shares.state.share_coordinator import ShareCoordinator
     from controller.settings import ControllerSettings
@@ -93,12 +93,12 @@ class BrokerServices:
     """Asks a transaction's coordinator to add or verify partitions."""
     markers: MarkerWriter
     """Writes the commit and abort markers of transactions."""
-    admissions: Admissions
+    admissions: TransactionVerifier
     """Delays a transaction's first batch in a partition until the coordinator has confirmed it."""
     share_coordinator: ShareCoordinator
     share_states: ShareStates
     share_groups: LazyShareGroups
-    shares: Shares
+    shares: LazyShareLeader
     """Serves ShareFetch and ShareAcknowledge for the partitions that this broker leads."""
     fetch_sessions: FetchSessionCache = field(
         default_factory=lambda: FetchSessionCache(random.SystemRandom())
@@ -150,7 +150,7 @@ class BrokerServices:
     The HTTP gateway sets this attribute.
     """
     metadata_responses: MetadataResponseCache = field(default_factory=MetadataResponseCache)
-    metadata_turns: SharedTurns = field(default_factory=SharedTurns)
+    metadata_request_pacer: SharedTurns = field(default_factory=SharedTurns)
     """Spreads Metadata requests that resume together over several iterations of the event loop."""
     producer_ids: ProducerIds = field(default_factory=ProducerIds)
     topic_creation: TopicCreation = field(default_factory=TopicCreation)

@@ -45,8 +45,8 @@ from storage.segments.slices import MemorySlice
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
-_BATCH_OPTIMIZED: Final = 0
-_RECORD_LIMIT: Final = 1
+_BATCH_OPTIMIZED_MODE: Final = 0
+_RECORD_LIMIT_MODE: Final = 1
 _REFUSAL_DELAY_MS_MAX: Final = 5_000
 _UNCONFIRMED_DELAY_MS_MAX: Final = 100
 """The longest delay of a response with only errors, while no controller confirms that this broker
@@ -100,7 +100,7 @@ def _fetch_budget(
     services: BrokerServices, context: RequestContext, request: ShareFetchRequest
 ) -> ResponseBudget:
     mode = request.share_acquire_mode
-    if mode not in (_BATCH_OPTIMIZED, _RECORD_LIMIT):
+    if mode not in (_BATCH_OPTIMIZED_MODE, _RECORD_LIMIT_MODE):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, f"acquire mode {mode} does not exist")
     if request.is_renew_ack and (
         request.max_bytes or request.min_bytes or request.max_records or request.max_wait_ms
@@ -117,7 +117,7 @@ def _fetch_budget(
     return ResponseBudget(
         request.max_records,
         bytes_max,
-        is_strict=mode == _RECORD_LIMIT,
+        is_strict=mode == _RECORD_LIMIT_MODE,
         range_records=request.batch_size,
     )
 
@@ -171,5 +171,11 @@ def _response(
 
 
 HANDLER = HandlerSpec(
-    ApiKey.SHARE_FETCH, 1, 2, handle, access=ACCESS, sends_parts=True, throttles_in_response=True
+    ApiKey.SHARE_FETCH,
+    1,
+    2,
+    handle,
+    access=ACCESS,
+    sends_file_ranges=True,
+    throttles_in_response=True,
 )

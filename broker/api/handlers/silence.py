@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from ottla.protocol.messages.describe_configs_response import DescribeConfigsResourceResult
 
 
-def silence_entries(
+def consumer_idle_time_entries(
     services: BrokerServices, session: Session, group_id: str, names: Iterable[str]
 ) -> Iterator[DescribeConfigsResourceResult]:
     """Yield an entry for each of `names` that asks for a consumer's idle times.
@@ -47,10 +47,12 @@ def silence_entries(
         fetch_ms = sessions.silent_ms(
             fetcher, by_fetcher.get(fetcher, ()), keys, services.clock.now_ms()
         )
-        yield report_entry(name, _measure_silence(services, group_id, reading, fetch_ms).encode())
+        yield report_entry(
+            name, _measure_consumer_idle_times(services, group_id, reading, fetch_ms).encode()
+        )
 
 
-def _measure_silence(
+def _measure_consumer_idle_times(
     services: BrokerServices, group_id: str, reading: ClientPartition, fetch_ms: int
 ) -> ConsumerIdleTimes:
     """Return `fetch_ms` with the ages of the last commit and assignment.

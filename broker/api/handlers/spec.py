@@ -112,7 +112,7 @@ class HandlerSpec:
     refuse: RefusalFunction | None = None
     """Creates the *encoded* response from (body, version) if the version is not supported. Without
     it, the connection is closed, as in Kafka. The response header has no tagged fields."""
-    sends_parts: bool = False
+    sends_file_ranges: bool = False
     """Whether the response may hold byte ranges of log files."""
     throttles_in_response: bool = False
     """Whether the quota is charged only when the response is created. The response then contains
@@ -121,9 +121,9 @@ class HandlerSpec:
     """Whether the request borrows its records from the receive buffer until the handler returns."""
     quota: QuotaKind | None = None
     """The quota against which the size of the request counts."""
-    sliced_if: Callable[[BrokerServices, Any], bool] | None = None
+    runs_in_time_slices_if: Callable[[BrokerServices, Any], bool] | None = None
     """Selects the requests that run in slices, for an API whose usual request must stay cheap."""
-    sliced: bool = False
+    always_runs_in_time_slices: bool = False
     """Whether every request of the API runs in slices, and not only large requests.
 
     Set it if a small request can cause much work, such as a list of all topics.

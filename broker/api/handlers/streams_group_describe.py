@@ -18,7 +18,7 @@ from broker.coordinators.groups.streams.assignor import ASSIGNOR_NAME
 from broker.coordinators.groups.streams.configuration import Configuration
 from broker.coordinators.groups.streams.description import unpack
 from broker.coordinators.groups.streams.group import StreamsGroup
-from broker.coordinators.groups.streams.requests import DescribeStreams, check_level
+from broker.coordinators.groups.streams.requests import DescribeStreams, check_metadata_version
 from broker.coordinators.groups.streams.topology import (
     ACTIVE,
     NO_TASKS,
@@ -54,7 +54,7 @@ def handle(
 ) -> Reply[wire.StreamsGroupDescribeResponse]:
     if not services.settings.groups.allows("streams"):
         return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
-    check_level(services.metadata.state)
+    check_metadata_version(services.metadata.state)
     group_ids = list(dict.fromkeys(paced(request.group_ids)))
     outcomes = submit_each(group_ids, lambda i: services.groups.ask(DescribeStreams(i)))
     return _respond(services, context, request, outcomes)
@@ -194,5 +194,5 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(Access(Operation.DESCRIBE, ResourceType.GROUP), _DESCRIBE_TOPIC),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

@@ -19,13 +19,13 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.forwarded import ON_DEMAND_CATCH_UP_MS
 from broker.api.security.permissions import Permission
 from broker.control.requests import NewTopic
-from broker.coordinators.groups.modern.reconciliation import WAITING_INTERVAL_MS
+from broker.coordinators.groups.modern.reconciliation import FAST_HEARTBEAT_INTERVAL_MS_MIN
 from broker.coordinators.groups.streams.configuration import Status, abbreviated_list
-from broker.coordinators.groups.streams.endpoints import EndpointRow
+from broker.coordinators.groups.streams.endpoints import MemberEndpointPartitions
 from broker.coordinators.groups.streams.requests import (
     StreamsHeartbeat,
     StreamsHeartbeatResult,
-    check_level,
+    check_metadata_version,
 )
 from broker.coordinators.groups.streams.topology import (
     ACTIVE,
@@ -81,7 +81,7 @@ def handle(
 ) -> Reply[wire.StreamsGroupHeartbeatResponse]:
     if not services.settings.groups.allows("streams"):
         return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
-    check_level(services.metadata.state)
+    check_metadata_version(services.metadata.state)
     heartbeat = _parse_heartbeat(context, request)
     if heartbeat.topology is not None:
         may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
@@ -161,7 +161,7 @@ async def _respond(
             statuses[Status.MISSING_INTERNAL_TOPICS] += f"; {failure}"
             result = replace(result, statuses=statuses)
         else:
-            interval_ms = min(result.heartbeat_interval_ms, WAITING_INTERVAL_MS)
+            interval_ms = min(result.heartbeat_interval_ms, FAST_HEARTBEAT_INTERVAL_MS_MIN)
             result = replace(result, heartbeat_interval_ms=interval_ms)
     return _response(request.member_id, context.api_version, result)
 
@@ -243,7 +243,7 @@ def _response(
     return response
 
 
-def _endpoint_partitions(row: EndpointRow) -> wire.EndpointToPartitions:
+def _endpoint_partitions(row: MemberEndpointPartitions) -> wire.EndpointToPartitions:
     return wire.EndpointToPartitions(
         wire.Endpoint(*row.endpoint),
         [wire.TopicPartition(*topic) for topic in row.active],
@@ -264,5 +264,5 @@ HANDLER = HandlerSpec(
     handle,
     fail,
     access=(Access(Operation.READ, ResourceType.GROUP), _DESCRIBE_TOPIC, _CREATE_TOPIC),
-    sliced=True,
+    always_runs_in_time_slices=True,
 )

@@ -16,7 +16,7 @@ from broker.coordinators.groups.streams.description import (
     DESCRIPTION_NAMES_MAX,
     pack,
 )
-from broker.coordinators.groups.streams.requests import StoreDescription, check_level
+from broker.coordinators.groups.streams.requests import StoreDescription, check_metadata_version
 from broker.coordinators.runtime.responses import respond_when_done
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 def handle(
     services: BrokerServices, context: RequestContext, request: Request
 ) -> Reply[UpdateResponse]:
-    check_level(services.metadata.state)
+    check_metadata_version(services.metadata.state)
     failed = partial(fail, request, context.api_version)
     data = pack(request.topology_description)
     response = UpdateResponse()

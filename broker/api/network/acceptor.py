@@ -22,7 +22,7 @@ from broker.api.network.proxy_protocol import (
     Network,
     is_trusted,
     read_client_address,
-    refuse_header,
+    reject_unexpected_header,
 )
 from broker.ports.addresses import Address
 from broker.ports.fair_share import ItemsByOwner
@@ -35,7 +35,7 @@ logger = logging.getLogger(__name__)
 HANDSHAKE_SECONDS_MAX: Final = 10.0
 _ACCEPT_RETRY_SECONDS: Final = 1.0
 """The pause after a failed accept. Most often, the process has no file descriptors left."""
-_CLOSING_TURNS: Final = 3
+_CLOSE_LOOP_ITERATIONS: Final = 3
 """How many iterations of the event loop a closed connection needs to release its descriptor."""
 
 StartTask = Callable[[Coroutine[Any, Any, Any]], "asyncio.Future[Any] | None"]
@@ -167,7 +167,7 @@ class Acceptor:
                 return
             handshake.task = task
             self._track_handshake(handshake, peer.host)
-            for _ in range(0 if refusal is None else _CLOSING_TURNS):
+            for _ in range(0 if refusal is None else _CLOSE_LOOP_ITERATIONS):
                 # Wait until the evicted connection has released its descriptor. Otherwise a burst
                 # of connections would use up the descriptors that are reserved for logs.
                 await asyncio.sleep(0)
@@ -200,7 +200,7 @@ class Acceptor:
                 elif self._context is not None:
                     deadline = loop.time() + HANDSHAKE_SECONDS_MAX
                     async with asyncio.timeout_at(deadline):
-                        await refuse_header(client)
+                        await reject_unexpected_header(client)
                     seconds_left = max(deadline - loop.time(), 0.001)
                 undo.pop_all()
             context = None if self._context is None else self._context()

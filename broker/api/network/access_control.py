@@ -18,7 +18,7 @@ from broker.api.security.forwarded import catch_up_ms
 from broker.api.security.permissions import is_fully_authorized, split_by_permission
 from ottla.core.identifiers import Uuid
 from ottla.protocol.message import Message
-from storage.process.slicing import check_after_pauses
+from storage.process.slicing import register_check_after_pauses
 
 if TYPE_CHECKING:
     from broker.api.audit.audit import Audit
@@ -81,7 +81,7 @@ class AccessControl:
         refusals = []
         for part, code in refused:
             self._errors.note(spec.api_key, code)
-            exchange.is_counted = True
+            exchange.is_error_counted = True
             if self._audit is not None:
                 self._audit.note_refused(self._services, context, spec, part, code)
             refusals.append(error_response(spec, part, version, code, None))
@@ -93,11 +93,11 @@ class AccessControl:
     def _topic_name(self, topic_id: Uuid) -> str | None:
         topic = self._services.metadata.state.topics.get(topic_id)
         if topic is None:
-            check_after_pauses(self._check_unknown, topic_id)
+            register_check_after_pauses(self._check_topics_still_unknown, topic_id)
             return None
         return topic.name
 
-    def _check_unknown(self, topic_ids: set[Uuid]) -> None:
+    def _check_topics_still_unknown(self, topic_ids: set[Uuid]) -> None:
         """Raise CloseConnection if a topic that was unknown during authorization exists now.
 
         The client's rights to that topic have not been checked (SAFETY.md, rule 26).

@@ -83,7 +83,7 @@ GUARANTEED_SHARE_DIVISOR: Final = 128
 
 By default, that share is 512 requests and 2 MiB.
 """
-OVERDRAFT_FACTOR: Final = 1.5
+OVERCOMMIT_FACTOR: Final = 1.5
 """Guaranteed shares may exceed the node's byte limit, but only while the node's total is below this
 multiple of the limit.
 """
@@ -150,7 +150,7 @@ class OwnerAccount:
         return (
             self._requests < self._node.requests_max // GUARANTEED_SHARE_DIVISOR
             and self._bytes + count < self._node.bytes_max // GUARANTEED_SHARE_DIVISOR
-            and self._node.bytes < OVERDRAFT_FACTOR * self._node.bytes_max
+            and self._node.bytes < OVERCOMMIT_FACTOR * self._node.bytes_max
         )
 
     def _exceeds_share(self, count: int) -> bool:

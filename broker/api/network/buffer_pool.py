@@ -47,7 +47,7 @@ class BufferPool:
         self._used_max = used_max
         self._release_spare()
 
-    def new_spare(self) -> memoryview:
+    def allocate_spare_buffer(self) -> memoryview:
         if self._lent_count >= self._used_max:
             self.spare = memoryview(bytearray(SMALL_BUFFER_BYTES))
         else:

@@ -16,7 +16,7 @@ ClientKey: TypeAlias = tuple[str, str]
 """The principal and the client id of a client."""
 
 
-class ClientTimes:
+class LoopTimeByClient:
     """Sums the event loop's nanoseconds by principal and client id.
 
     When the table is full, the half with the least time is dropped. For speed, a request adds its
@@ -51,5 +51,5 @@ class ClientTimes:
         self._used_ns.clear()
 
 
-client_times: Final = ClientTimes()
+client_times: Final = LoopTimeByClient()
 """The client times of this process, which has one event loop."""

@@ -13,7 +13,7 @@ connection stops serving requests while
 - the client is authenticating, and the response to its last request is not ready, or
 - the node's account has no capacity for a large frame, or
 - the work for its last request continues in later turns of the loop (`Session.busy`), or
-- it has used its share of this turn of the loop: TURN_BYTES received, or TURN_MS of serving.
+- it has used its share of this turn of the loop: READ_BYTES_PER_LOOP_ITERATION received, or TURN_MS of serving.
 
 The connection then also stops reading, so that TCP slows the peer down. Frames that were already
 received stay in the buffer. When the reason for such a stop ends, `_serve` is called again.
@@ -49,7 +49,11 @@ from broker.api.handlers.spec import CloseConnection
 from broker.api.network.client_times import client_times
 from broker.api.network.connection_account import ConnectionAccount
 from broker.api.network.exchange import Exchange
-from broker.api.network.framing import PLAIN_READ_BYTES_MAX, TURN_BYTES, FrameBuffer
+from broker.api.network.framing import (
+    PLAINTEXT_READ_BYTES_MAX,
+    READ_BYTES_PER_LOOP_ITERATION,
+    FrameBuffer,
+)
 from broker.api.network.host import Host
 from broker.api.network.login import SaslLogin, log_in_by_certificate
 from broker.api.network.mute import Mute
@@ -119,7 +123,7 @@ class Connection(asyncio.BufferedProtocol):
         self._session.is_pooled = is_pooled
         self._session.warn = self._log
         self._session.end = self.end
-        self._session.has_left = self._has_left
+        self._session.has_client_disconnected = self._has_client_disconnected
         self._principal_rules = principal_rules
         self._login: SaslLogin | None = None
         if sasl is not None:
@@ -165,7 +169,7 @@ class Connection(asyncio.BufferedProtocol):
         self._transport = transport
         self._session.uses_tls = transport.get_extra_info("sslcontext") is not None
         if not self._session.uses_tls:
-            self._frames.read_bytes_max = PLAIN_READ_BYTES_MAX
+            self._frames.read_bytes_max = PLAINTEXT_READ_BYTES_MAX
         if self._peer is not None:
             self._session.host, self._session.port = self._peer.host, self._peer.port
         elif peer_name := transport.get_extra_info("peername"):
@@ -209,13 +213,13 @@ class Connection(asyncio.BufferedProtocol):
             self._count_received(nbytes)
 
     def _count_received(self, nbytes: int) -> None:
-        """Stop reading for one turn after TURN_BYTES. Otherwise the loop would read from a fast
+        """Stop reading for one turn after READ_BYTES_PER_LOOP_ITERATION. Otherwise the loop would read from a fast
         peer up to 32 times in a row, and delay other connections.
         """
         if self._account.large_frame_bytes and not self._session.uses_tls:
-            nbytes //= PLAIN_READ_BYTES_MAX // TURN_BYTES
+            nbytes //= PLAINTEXT_READ_BYTES_MAX // READ_BYTES_PER_LOOP_ITERATION
         self._received_bytes += nbytes
-        if self._received_bytes >= TURN_BYTES:
+        if self._received_bytes >= READ_BYTES_PER_LOOP_ITERATION:
             self._received_bytes = 0
             if self._is_reading:
                 self._set_reading(False)
@@ -276,7 +280,7 @@ class Connection(asyncio.BufferedProtocol):
     def has_partial_frame(self) -> bool:
         return self._frames.pending_bytes > 0
 
-    def _has_left(self) -> bool:
+    def _has_client_disconnected(self) -> bool:
         if self._transport is None or self._transport.is_closing():
             return True
         connected = self._transport.get_extra_info("socket")
@@ -370,13 +374,13 @@ class Connection(asyncio.BufferedProtocol):
             return
         self._is_serving, begun_ns = True, perf_counter_ns()
         try:
-            self._serve_round()
+            self._serve_buffered_frames()
         except Exception as error:
             self._end_after_error(error, "serving a request failed")
         self._is_serving = False
         self._session.used_ns += perf_counter_ns() - begun_ns
 
-    def _serve_round(self) -> None:
+    def _serve_buffered_frames(self) -> None:
         ends_ms, login = None, self._login
         while self._has_capacity():
             frame = self._frames.next_frame()

@@ -14,14 +14,14 @@ from typing import Final
 
 from broker.api.handlers.spec import CloseConnection
 from broker.api.network.accounts import OwnerAccount
-from broker.api.network.framing import API_KEY, FrameBuffer
+from broker.api.network.framing import API_KEY_STRUCT, FrameBuffer
 from broker.api.network.host import Host
 from broker.api.network.login import SaslLogin
 from broker.api.security.session import Session
 from ottla.protocol.api import ApiKey
 from storage.process.memory import MIB, UNLIMITED, budget
 
-_PRODUCE: Final = API_KEY.pack(ApiKey.PRODUCE)
+_PRODUCE: Final = API_KEY_STRUCT.pack(ApiKey.PRODUCE)
 _DECODED_SIZE_FACTOR: Final = 32
 _DECODED_BYTES_MAX: Final = 32 * MIB
 """The most memory that is reserved for the decoded objects of one request, in addition to its
@@ -105,7 +105,7 @@ class ConnectionAccount:
     def request_socket_buffers(self, transport: asyncio.Transport | None) -> None:
         """Ask for large buffers in the kernel, unless the client is a guest."""
         if transport is not None and (self._login is None or not self._login.is_guest):
-            self._host.socket_buffers.note_need(transport)
+            self._host.socket_buffers.request_large_buffers(transport)
 
     def wait_for_capacity(self, account: OwnerAccount) -> None:
         if not self._is_waiting:
@@ -123,7 +123,7 @@ class ConnectionAccount:
 
         Raises CloseConnection if too little memory is free.
         """
-        if budget.limit_to_free(frame_bytes) < frame_bytes:
+        if budget.cap_by_free_memory(frame_bytes) < frame_bytes:
             raise CloseConnection("the broker has too little free memory for so large a request")
         if is_guest or self._frames.starts_with(_PRODUCE):
             return frame_bytes

@@ -26,19 +26,19 @@ def enforce_cut_offs(server: Server, metadata: MetadataCache, effects: CutOffEff
 
     def on_change(delta: MetadataDelta) -> None:
         if delta.cut_off:
-            key, connected = metadata.state.cut_off_key, server.principals()
+            key, connected = metadata.state.normalized_principal, server.principals()
             effects.on_cut_off(delta.cut_off, connected, key)
             keys = {*map(key, delta.cut_off)}
             spellings = {principal for principal in connected if key(principal) in keys}
             delta = replace(delta, cut_off=delta.cut_off | spellings)
-        if delta.cut_off or delta.old_passwords:
-            server.disconnect(lambda session: reason_to_end(session, delta))
+        if delta.cut_off or delta.users_with_changed_password:
+            server.disconnect(lambda session: reason_to_close_connection(session, delta))
 
     server.admits = lambda principal: metadata.state.admits(principal)
     metadata.subscribe(on_change)
 
 
-def reason_to_end(session: Session, delta: MetadataDelta) -> str | None:
+def reason_to_close_connection(session: Session, delta: MetadataDelta) -> str | None:
     """Return why this metadata change closes a connection, or None if it does not.
 
     A cut-off also removes the delegation tokens of other owners whose secrets the user may know. A
@@ -50,6 +50,6 @@ def reason_to_end(session: Session, delta: MetadataDelta) -> str | None:
     if delta.cut_off and session.by_token and session.principal in delta.token_owners:
         return "a cut-off has removed a delegation token of its user"
     name = None if session.sasl is None else session.sasl.claimed_user
-    if name in delta.old_passwords or name in delta.tokens:
+    if name in delta.users_with_changed_password or name in delta.tokens:
         return "its credential changed while the client authenticated"
     return None

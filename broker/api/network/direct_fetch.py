@@ -40,10 +40,10 @@ if TYPE_CHECKING:
 _REQUEST_BYTES_MAX: Final = 384 * 1024
 """The largest request that is served directly. It fits about 12,000 partitions."""
 _INCREMENTAL_BYTES_MAX: Final = 8 * 1024
-_CHANGED_MAX: Final = 256
+_CHANGED_PARTITIONS_MAX: Final = 256
 _RECORD_BYTES_MAX: Final = 256 * 1024
 """The most bytes of records in one direct response. Larger responses are cheaper with sendfile."""
-_TURN_NS: Final = TURN_MS * 1_000_000
+_TIME_SLICE_NS: Final = TURN_MS * 1_000_000
 
 _Update: TypeAlias = tuple["Partition", "Offsets", bytes]
 """A replica, its offsets, and the batches that the client lacks, which may be empty. It is a plain
@@ -80,7 +80,7 @@ class DirectRequests:
 
     def _resume_woken(self) -> None:
         begun_ns = now_ns = perf_counter_ns()
-        while self._woken and now_ns - begun_ns < _TURN_NS:
+        while self._woken and now_ns - begun_ns < _TIME_SLICE_NS:
             woken, _ = self._woken.popitem(last=False)
             woken.resume()
             before_ns, now_ns = now_ns, perf_counter_ns()
@@ -97,7 +97,7 @@ class DirectFetch(Exchange):
 
     This empty default is a placeholder until `serve` has found the request's session.
     """
-    _sizes: dict[FetchedPartition, int] | None = None
+    _bytes_by_partition: dict[FetchedPartition, int] | None = None
     """The bytes that each partition had when it was last read. It is used only if `min_bytes` is
     above 1.
     """
@@ -158,8 +158,8 @@ class DirectFetch(Exchange):
         return fetch_session
 
     def wake(self, partition: FetchedPartition | None) -> None:
-        if self._sizes and partition is not None:
-            self._sizes.pop(partition, None)
+        if self._bytes_by_partition and partition is not None:
+            self._bytes_by_partition.pop(partition, None)
         self._shared.schedule(self)
 
     def expire(self) -> None:
@@ -216,8 +216,8 @@ class DirectFetch(Exchange):
         This reads only what has changed since the last call. Otherwise each append would cause a
         read of all partitions.
         """
-        sizes = self._sizes = self._sizes or {}
-        if len(self._fetch_session.changed) > _CHANGED_MAX:
+        sizes = self._bytes_by_partition = self._bytes_by_partition or {}
+        if len(self._fetch_session.changed) > _CHANGED_PARTITIONS_MAX:
             return False
         unread = self._fetch_session.changed.keys() - sizes.keys()
         updates, _ = self._read(unread)
@@ -235,7 +235,7 @@ class DirectFetch(Exchange):
         """
         fetch_session, reader = self._fetch_session, self._reader
         is_current = fetch_session.reader == reader.key and reader.generation == resolved.generation
-        if not is_current or len(fetch_session.changed) > _CHANGED_MAX:
+        if not is_current or len(fetch_session.changed) > _CHANGED_PARTITIONS_MAX:
             return None, 0
         bytes_max = min(reader.bytes_max, _RECORD_BYTES_MAX, budget.response_bytes_max)
         updates: _Updates = {}
@@ -272,7 +272,7 @@ class DirectFetch(Exchange):
                 partition.index, offsets, records, committed_only
             )
             if records:
-                fetch_session.note_records_sent(partition)
+                fetch_session.move_to_end_of_order(partition)
                 high_watermark, last_stable_offset, _ = offsets
                 partition.idle_offset = last_stable_offset if committed_only else high_watermark
                 replica.traffic.bytes_out += len(records)

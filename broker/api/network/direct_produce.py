@@ -21,7 +21,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final, cast
 
 from broker.api.handlers.produce_batches import BATCHES_AT_ONCE_MAX, Batch, Produce
-from broker.api.kafka_fields import CLASSIC, FALLBACK_ERRORS, FLEXIBLE, read_topic_id
+from broker.api.kafka_fields import CLASSIC, FAST_DECODE_ERRORS, FLEXIBLE, read_topic_id
 from broker.api.network.exchange import Exchange
 from ottla.protocol.messages.produce_request import ProduceRequest, TopicProduceData
 
@@ -61,11 +61,11 @@ class DirectProduce(Exchange):
         """
         try:
             produce = self._decode(shared, body)
-        except FALLBACK_ERRORS:
+        except FAST_DECODE_ERRORS:
             return False
         if produce is None:
             return False
-        if not produce.append_at_once():
+        if not produce.try_append_without_waiting():
             self.reply = produce.continue_in_slices()
             self.is_done = self.has_response
         elif produce.acks:
@@ -151,7 +151,7 @@ class DirectProduce(Exchange):
 def _decode_batches(body: memoryview, at: int, version: int) -> tuple[list[Batch], list[bytes]]:
     """Return the batches from position `at` on, and the bytes before each.
 
-    Raises one of `FALLBACK_ERRORS`.
+    Raises one of `FAST_DECODE_ERRORS`.
     """
     fields = FLEXIBLE if version >= _FLEXIBLE_VERSION else CLASSIC
     read_topic = read_topic_id if version >= _TOPIC_ID_VERSION else fields.read_text

@@ -9,7 +9,7 @@ error response or a closed connection, and affects no other connection. An unexp
 leaves one log line.
 
 A small request is served by plain calls. A large one is served in slices (`_SlicedRequest`), and so
-is every request of an API whose work can be large (`HandlerSpec.sliced`), or that waits until this
+is every request of an API whose work can be large (`HandlerSpec.always_runs_in_time_slices`), or that waits until this
 broker is confirmed (gate.py).
 
 Serving *in slices* means that the code runs in a `Work`, a greenlet that regularly *pauses* so that
@@ -48,7 +48,7 @@ from broker.api.network.exchange import Exchange
 from broker.api.network.framing import SIZE_BYTES
 from broker.api.network.refusals import error_response
 from broker.api.network.router import CLIENT_ID_POSITION, Router
-from broker.api.network.transfer import Part, read_cached
+from broker.api.network.transfer import ResponsePart, read_cached
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.session import Session
@@ -67,10 +67,10 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-_KIND_AND_CORRELATION_ID: Final = Struct(">ii")
+_API_AND_CORRELATION_ID_STRUCT: Final = Struct(">ii")
 """The kind of a request is its API key and its version, as one number."""
-_SIZE: Final = Struct(">i")
-SMALL_BYTES_MAX: Final = 4096
+_FRAME_SIZE_STRUCT: Final = Struct(">i")
+SMALL_REQUEST_BYTES_MAX: Final = 4096
 """A larger request is served in slices, unless it consists of a few batches of records."""
 ELEMENTS_MAX: Final = 250_000
 """The most array elements and tagged fields in a request. A client that names each of 100,000
@@ -82,9 +82,9 @@ _TEXT_BYTES_MAX_BY_API: Final = dict.fromkeys(
 """The longest text, in bytes, for the APIs that carry settings. Real clients send settings that are
 too long, and get INVALID_CONFIG up to this size.
 """
-_SMALL_ELEMENTS_MAX: Final = 256
+_SMALL_RESPONSE_ELEMENTS_MAX: Final = 256
 """A response with more elements is encoded in slices."""
-_COPIED_BYTES_MAX: Final = 1 << 20
+_COPIED_RESPONSE_BYTES_MAX: Final = 1 << 20
 """A larger encoded response is sent from its own buffer, instead of being copied into the
 connection's buffer.
 """
@@ -145,7 +145,7 @@ class Dispatcher:
         """
         if end - start < CLIENT_ID_POSITION:
             raise DecodeError(f"a request of {end - start} bytes is too short for its header")
-        kind, correlation_id = _KIND_AND_CORRELATION_ID.unpack_from(frame, start)
+        kind, correlation_id = _API_AND_CORRELATION_ID_STRUCT.unpack_from(frame, start)
         route = session.routes.get(kind)
         if route is None or not route.matches(frame, start, end):
             route = self.router.resolve(session, kind, frame[start:end])
@@ -182,14 +182,20 @@ class Dispatcher:
             return exchange
         if route.is_logged:
             _log_request(exchange, len(body))
-        if route.header_bytes + len(body) <= SMALL_BYTES_MAX and not spec.sliced:
+        if (
+            route.header_bytes + len(body) <= SMALL_REQUEST_BYTES_MAX
+            and not spec.always_runs_in_time_slices
+        ):
             exchange.request, _ = entry.request_type.decode_from(body, 0, version)
         elif spec.borrows_records:  # usually a few large batches
             exchange.request = decode_if_short(entry.request_type, body, 0, version)
         services = self._services
         if (
             exchange.request is None
-            or (spec.sliced_if is not None and spec.sliced_if(services, exchange.request))
+            or (
+                spec.runs_in_time_slices_if is not None
+                and spec.runs_in_time_slices_if(services, exchange.request)
+            )
             or gate.must_wait(services, context, exchange.request)
         ):
             _SlicedRequest(self, exchange, context, len(body)).start(body)
@@ -230,7 +236,7 @@ class Dispatcher:
         except Exception as error:
             return self.failure(exchange, error)
         if entry.is_command and isinstance(reply, Coroutine):
-            return run_while_client_waits(context.session.has_left, reply)
+            return run_while_client_waits(context.session.has_client_disconnected, reply)
         return reply
 
     def _finish_fetch(self, exchange: Exchange, response: FetchResponse) -> Response:
@@ -238,7 +244,10 @@ class Dispatcher:
         context = exchange.context()
         if self._audit is not None and self._authorizer is not None:
             self._audit.note_fetch(self._services, context, exchange.route.api_entry.spec, response)
-        if sum(len(topic.partitions) for topic in response.responses) <= _SMALL_ELEMENTS_MAX:
+        if (
+            sum(len(topic.partitions) for topic in response.responses)
+            <= _SMALL_RESPONSE_ELEMENTS_MAX
+        ):
             return response
         return _SlicedRequest(self, exchange, context, 0)._encode(_ReplyHolder(response))
 
@@ -280,10 +289,10 @@ class Dispatcher:
                 extra=exchange.log_fields(),
             )
         self.errors.note(spec.api_key, code, coordinator_key(spec.api_key, exchange.request))
-        exchange.is_counted = True
+        exchange.is_error_counted = True
         return error_response(spec, exchange.request, exchange.route.version, code, message)
 
-    def encode(self, exchange: Exchange, out: bytearray) -> list[Part] | None:
+    def encode(self, exchange: Exchange, out: bytearray) -> list[ResponsePart] | None:
         """Append the frame of the response to `out`. If it holds slices of files, return its parts.
 
         `out` is then the first part. Raises CloseConnection if the response cannot be encoded, and
@@ -299,17 +308,20 @@ class Dispatcher:
             return self._encode_or_fail(exchange, out)
         header = exchange.route.response_header
         body = exchange.throttled_body() if exchange.throttle_ms else exchange.reply
-        out += header.pack(header.size - _SIZE.size + len(body), exchange.correlation_id) + body
+        out += (
+            header.pack(header.size - _FRAME_SIZE_STRUCT.size + len(body), exchange.correlation_id)
+            + body
+        )
         return None
 
-    def _encode_or_fail(self, exchange: Exchange, out: bytearray) -> list[Part] | None:
+    def _encode_or_fail(self, exchange: Exchange, out: bytearray) -> list[ResponsePart] | None:
         entry = exchange.route.api_entry
         before = len(out)
         try:
             parts = self._encode(exchange, out)
             if entry.has_error_code and exchange.reply.__class__ is entry.response_type:
                 code = exchange.reply.error_code
-                if code and not exchange.is_counted:
+                if code and not exchange.is_error_counted:
                     key = coordinator_key(entry.spec.api_key, exchange.request)
                     self.errors.note(entry.spec.api_key, code, key)
             return parts
@@ -326,25 +338,25 @@ class Dispatcher:
                 raise CloseConnection(f"the response of {name} cannot be encoded") from second
 
     @staticmethod
-    def _encode(exchange: Exchange, out: bytearray) -> list[Part] | None:
+    def _encode(exchange: Exchange, out: bytearray) -> list[ResponsePart] | None:
         entry, version, response = exchange.route.api_entry, exchange.route.version, exchange.reply
         if exchange.throttle_ms and response.__class__ is entry.response_type:
             _set_throttle_time(response, exchange.throttle_ms)
         start = len(out)
         out += exchange.route.response_header.pack(0, exchange.correlation_id)
         if response.__class__ is EncodedResponse:
-            _SIZE.pack_into(out, start, len(out) - start - SIZE_BYTES + response.size)
-            if response.rest or response.size > _COPIED_BYTES_MAX:
+            _FRAME_SIZE_STRUCT.pack_into(out, start, len(out) - start - SIZE_BYTES + response.size)
+            if response.rest or response.size > _COPIED_RESPONSE_BYTES_MAX:
                 return [out, response.body, *response.rest]
             out += response.body
             return None
-        if not entry.spec.sends_parts:
+        if not entry.spec.sends_file_ranges:
             response.encode_into(out, version)
-            _SIZE.pack_into(out, start, len(out) - start - SIZE_BYTES)
+            _FRAME_SIZE_STRUCT.pack_into(out, start, len(out) - start - SIZE_BYTES)
             return None
         header_bytes = len(out) - start - SIZE_BYTES
         rest, size = _append_parts(out, response.encode_parts(version))
-        _SIZE.pack_into(out, start, header_bytes + size)
+        _FRAME_SIZE_STRUCT.pack_into(out, start, header_bytes + size)
         return [out, *rest] if rest else None
 
 
@@ -387,7 +399,7 @@ class _SlicedRequest:
         exchange = self._exchange
         work = Work(partial(self._decode_and_handle, body))
         if work.advance():
-            exchange.reply = self._respond(self._charge_and_hold(work, work.result()))
+            exchange.reply = self._respond(self._charge_and_wrap_reply(work, work.result()))
         else:
             busy = asyncio.get_running_loop().create_future()
             handler_busy, exchange.route.session.busy = exchange.route.session.busy, busy
@@ -399,7 +411,9 @@ class _SlicedRequest:
         exchange.request = self._codec.decode(kind, body, 0, exchange.route.version)
         return self._dispatcher._handle_when_confirmed(exchange, self._context)
 
-    def _charge_and_hold(self, work: Work[Reply[Response]], reply: Reply[Response]) -> _ReplyHolder:
+    def _charge_and_wrap_reply(
+        self, work: Work[Reply[Response]], reply: Reply[Response]
+    ) -> _ReplyHolder:
         """Charge the request to its quotas, and return a holder with its reply."""
         self._dispatcher._charge(self._exchange, self._size, work.used_seconds)
         return _ReplyHolder(reply)
@@ -417,7 +431,7 @@ class _SlicedRequest:
         After an error in decoding, the session stays busy until the error closes its connection.
         """
         counted_seconds = work.used_seconds  # the connection has counted the first slice
-        holder = self._charge_and_hold(work, await work)
+        holder = self._charge_and_wrap_reply(work, await work)
         client_times.add(self._exchange.route.session, work.used_seconds - counted_seconds)
         session = self._exchange.route.session
         if session.busy is not busy:
@@ -432,7 +446,9 @@ class _SlicedRequest:
 
     def _respond(self, holder: _ReplyHolder) -> Reply[Response]:
         spec = self._exchange.route.api_entry.spec
-        if self._codec.elements <= _SMALL_ELEMENTS_MAX and not (spec.sliced or spec.sliced_if):
+        if self._codec.elements <= _SMALL_RESPONSE_ELEMENTS_MAX and not (
+            spec.always_runs_in_time_slices or spec.runs_in_time_slices_if
+        ):
             # Few elements need no slices, even if the request has many bytes of records.
             return cast(Reply[Response], holder.pop())
         if isinstance(holder.reply, asyncio.Future):
@@ -481,8 +497,8 @@ class _SlicedRequest:
         if isinstance(response, Exception):
             response = self._dispatcher.failure(exchange, response)
         if isinstance(response, Message):
-            if codec.elements <= _SMALL_ELEMENTS_MAX and not has_more_elements(
-                response, _SMALL_ELEMENTS_MAX
+            if codec.elements <= _SMALL_RESPONSE_ELEMENTS_MAX and not has_more_elements(
+                response, _SMALL_RESPONSE_ELEMENTS_MAX
             ):
                 return response
             try:
@@ -502,7 +518,7 @@ class _SlicedRequest:
         encoded.rest, size = _append_parts(body, paced(parts))
         encoded.size += size
         encoded.throttle_time_ms = getattr(response, "throttle_time_ms", 0)
-        if (code := getattr(response, "error_code", 0)) and not exchange.is_counted:
+        if (code := getattr(response, "error_code", 0)) and not exchange.is_error_counted:
             self._dispatcher.errors.note(exchange.route.api_entry.spec.api_key, code)
         return encoded
 
@@ -523,10 +539,10 @@ def _complete_future(future: asyncio.Future[Response], result: Callable[[], Resp
             future.set_exception(error)
 
 
-def _append_parts(out: bytearray, parts: Iterable[Any]) -> tuple[list[Part], int]:
+def _append_parts(out: bytearray, parts: Iterable[Any]) -> tuple[list[ResponsePart], int]:
     """Append parts to `out`, up to the first slice of a file that is not copied. Return the rest,
     and the size of all parts."""
-    rest: list[Part] = []
+    rest: list[ResponsePart] = []
     size = 0
     for part in parts:
         if not isinstance(part, bytes | bytearray | memoryview):

@@ -11,11 +11,11 @@ from broker.ports.fair_share import ItemsByOwner
 
 T = TypeVar("T")
 
-GUARANTEED_GUESTS: Final = 32
+GUARANTEED_UNAUTHENTICATED_CONNECTIONS: Final = 32
 """Up to this many unauthenticated connections may evict authenticated ones, so that new clients can
 log in. The number is lowered to a quarter of all connections if that is less.
 """
-_OWNED_PER_GUEST: Final = 3
+_AUTHENTICATED_PER_UNAUTHENTICATED: Final = 3
 
 
 class EvictionPolicy(Generic[T]):
@@ -27,14 +27,14 @@ class EvictionPolicy(Generic[T]):
     That user or address is the connection's *owner*. A new connection has not authenticated, so it
     might be an attacker's. While there are few guests, it evicts a connection of the owner that has
     the most. Otherwise it evicts a guest of the address that has the most guests. A client without
-    a password can thus evict at most GUARANTEED_GUESTS connections of users.
+    a password can thus evict at most GUARANTEED_UNAUTHENTICATED_CONNECTIONS connections of users.
     """
 
     def __init__(self) -> None:
         self._guests: ItemsByOwner[T] = ItemsByOwner()
         self._owned: ItemsByOwner[T] = ItemsByOwner()
 
-    def add_guest(self, connection: T, address: str) -> None:
+    def add_unauthenticated(self, connection: T, address: str) -> None:
         self._guests.add(connection, address)
 
     def add(self, connection: T, owner: str) -> None:
@@ -50,7 +50,10 @@ class EvictionPolicy(Generic[T]):
 
         Returns None if the new connection must be refused.
         """
-        guaranteed_guests = min(GUARANTEED_GUESTS, len(self._owned) // _OWNED_PER_GUEST)
+        guaranteed_guests = min(
+            GUARANTEED_UNAUTHENTICATED_CONNECTIONS,
+            len(self._owned) // _AUTHENTICATED_PER_UNAUTHENTICATED,
+        )
         has_few_guests = len(self._guests) < guaranteed_guests
         victim = self._owned.displaced_by(address) if has_few_guests else None
         if victim is None:

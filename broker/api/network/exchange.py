@@ -149,7 +149,7 @@ class Exchange:
     The call is synchronous, so it may run in the middle of unrelated code, such as the advance of a
     high watermark.
     """
-    is_counted = False
+    is_error_counted = False
     """Whether the metrics have counted the request's error."""
     throttle_ms = 0
     """How long the client has to pause because of its quotas."""

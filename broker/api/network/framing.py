@@ -19,21 +19,21 @@ from struct import Struct
 from typing import Final, TypeAlias
 
 from broker.api.network.buffer_pool import BufferPool
-from broker.api.network.proxy_protocol import UNEXPECTED_HEADER, is_header
+from broker.api.network.proxy_protocol import UNEXPECTED_HEADER_MESSAGE, is_header
 from ottla.core.errors import DecodeError
 from storage.process.buffers import single_use_buffer
 
-_SIZE: Final = Struct(">i")
+_FRAME_SIZE_STRUCT: Final = Struct(">i")
 SIZE_BYTES: Final = 4
-API_KEY: Final = Struct(">h")
+API_KEY_STRUCT: Final = Struct(">h")
 """The first field of a frame's content."""
-TURN_BYTES: Final = 256 * 1024
+READ_BYTES_PER_LOOP_ITERATION: Final = 256 * 1024
 """After receiving this many bytes, a connection stops reading for one iteration (turn) of the event
 loop, so that other connections are served.
 """
-PLAIN_READ_BYTES_MAX: Final = 4 * TURN_BYTES
+PLAINTEXT_READ_BYTES_MAX: Final = 4 * READ_BYTES_PER_LOOP_ITERATION
 """The most bytes of one read without TLS. The bytes of a large frame then count only a quarter
-towards TURN_BYTES, since they are only copied.
+towards READ_BYTES_PER_LOOP_ITERATION, since they are only copied.
 """
 REQUEST_BYTES_MIN: Final = 8
 """Every request header starts with an API key, a version and a correlation id."""
@@ -59,7 +59,7 @@ class FrameBuffer:
 
     def __init__(self, pool: BufferPool, request_bytes_max: int) -> None:
         self._pool = pool
-        self.read_bytes_max = TURN_BYTES
+        self.read_bytes_max = READ_BYTES_PER_LOOP_ITERATION
         self.request_bytes_min = REQUEST_BYTES_MIN
         self.request_bytes_max = request_bytes_max
         self.limit_name = "socket.request.max.bytes"
@@ -73,7 +73,7 @@ class FrameBuffer:
     def writable(self) -> memoryview:
         """Return free space of 1 to `read_bytes_max` bytes. Fill it and call `received` at once."""
         if self.view is _NO_BUFFER:
-            return self._pool.spare or self._pool.new_spare()
+            return self._pool.spare or self._pool.allocate_spare_buffer()
         return self.view[self._end : self._end + self.read_bytes_max] if self._end else self.view
 
     def received(self, count: int) -> bool:
@@ -94,7 +94,7 @@ class FrameBuffer:
         start = self._start + SIZE_BYTES
         if self._end < start:
             return None
-        (size,) = _SIZE.unpack_from(self.view, self._start)
+        (size,) = _FRAME_SIZE_STRUCT.unpack_from(self.view, self._start)
         if not self.request_bytes_min <= size <= self.request_bytes_max:
             raise DecodeError(
                 _wrong_protocol_message(bytes(self.view[self._start : start]))
@@ -130,7 +130,7 @@ class FrameBuffer:
         """
         if self._is_large or self._end - self._start < SIZE_BYTES:
             return 0
-        (size,) = _SIZE.unpack_from(self.view, self._start)
+        (size,) = _FRAME_SIZE_STRUCT.unpack_from(self.view, self._start)
         total: int = SIZE_BYTES + size
         return total if total > len(self.view) else 0
 
@@ -199,7 +199,7 @@ def _wrong_protocol_message(first: bytes) -> str | None:
     if first in (b"GET ", b"HEAD", b"POST", b"PUT ", b"OPTI"):
         return "the client speaks HTTP, but this port is for Kafka's protocol"
     if is_header(first):
-        return UNEXPECTED_HEADER
+        return UNEXPECTED_HEADER_MESSAGE
     return None
 
 

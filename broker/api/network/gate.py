@@ -28,8 +28,8 @@ from broker.api.configs.resources import TOPIC_TYPE
 from broker.api.discovery.referral import close_after_response
 from broker.api.handlers.spec import CloseConnection, RequestContext
 from broker.api.network.needs import (
-    SERVED_UNCONFIRMED,
-    WRITE_NEEDS,
+    CONFIRMATION_NEEDS_OF_WRITES,
+    NEEDS_WITHOUT_WAIT,
     AnyRequest,
     ConfirmationNeed,
     need_of,
@@ -53,7 +53,7 @@ if TYPE_CHECKING:
 
 _TopicPartition: TypeAlias = tuple[str, int]
 
-_EARLIEST: Final = -2
+_EARLIEST_TIMESTAMP: Final = -2
 _GROUP_KEY, _TRANSACTION_KEY = 0, 1
 _ERRORS_BEFORE_CLOSING: Final = {
     ApiKey.FIND_COORDINATOR: ErrorCode.COORDINATOR_NOT_AVAILABLE,
@@ -69,9 +69,9 @@ def must_wait(services: BrokerServices, context: RequestContext, request: AnyReq
     """Return whether the request has to pass `admit`."""
     if (confirmation := services.confirmation) is None or confirmation.is_confirmed():
         return False
-    need = _request_need(services, context, request)
+    need = _confirmation_need_of_request(services, context, request)
     return need is not ConfirmationNeed.NOTHING and (
-        confirmation.is_refusing or need not in SERVED_UNCONFIRMED
+        confirmation.is_refusing or need not in NEEDS_WITHOUT_WAIT
     )
 
 
@@ -84,15 +84,15 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
     confirmation = services.confirmation
     if confirmation is None or not must_wait(services, context, request):
         return services
-    need = _request_need(services, context, request)
-    is_read = need not in WRITE_NEEDS
-    if need in SERVED_UNCONFIRMED:
+    need = _confirmation_need_of_request(services, context, request)
+    is_read = need not in CONFIRMATION_NEEDS_OF_WRITES
+    if need in NEEDS_WITHOUT_WAIT:
         verdict = confirmation.current_verdict
     else:
         verdict = wait(confirmation.wait(is_read=is_read))
     # Drop the request if its client has disconnected meanwhile, because it would take effect late.
     # Writes to a leader are exempt: a producer with acks=0 may disconnect right after sending.
-    if need is not ConfirmationNeed.LEADER_WRITE and context.session.has_left():
+    if need is not ConfirmationNeed.LEADER_WRITE and context.session.has_client_disconnected():
         raise CloseConnection("the client left while this broker was in doubt of its role")
     if verdict is None:
         return services
@@ -108,7 +108,7 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
             | ConfirmationNeed.LEADER_WRITE
         ):
             earliest_only = (
-                _earliest_only_partitions(request)
+                _partitions_asking_only_earliest_offset(request)
                 if context.api_key is ApiKey.LIST_OFFSETS
                 else set()
             )
@@ -168,7 +168,7 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
     raise ProtocolError(code, UNCONFIRMED)
 
 
-def _request_need(
+def _confirmation_need_of_request(
     services: BrokerServices, context: RequestContext, request: AnyRequest
 ) -> ConfirmationNeed:
     return need_of(context.api_key, context.api_version, request, services.metadata.state)
@@ -227,13 +227,13 @@ def _marker_partitions(
                 yield None if topic_id is None else state.partition(topic_id, index)
 
 
-def _earliest_only_partitions(request: ListOffsetsRequest) -> set[_TopicPartition]:
+def _partitions_asking_only_earliest_offset(request: ListOffsetsRequest) -> set[_TopicPartition]:
     """Return the partitions for which a ListOffsets request asks only for the earliest offset."""
     earliest: set[_TopicPartition] = set()
     others: set[_TopicPartition] = set()
     for topic in paced(request.topics):
         for wanted in paced(topic.partitions):
-            keys = earliest if wanted.timestamp == _EARLIEST else others
+            keys = earliest if wanted.timestamp == _EARLIEST_TIMESTAMP else others
             keys.add((topic.name, wanted.partition_index))
     return earliest - others
 
@@ -257,13 +257,13 @@ class _ConfirmedReplicas:
         self._metadata = services.metadata
         self._verdict = verdict
         self._need = need
-        self._starts = starts
+        self._earliest_only = starts
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._replicas, name)
 
     def partition(self, topic: str, index: int) -> Partition:
-        need = ConfirmationNeed.COMMITTED if (topic, index) in self._starts else self._need
+        need = ConfirmationNeed.COMMITTED if (topic, index) in self._earliest_only else self._need
         self._check(self._metadata.state.topic_ids.get(topic), index, need)
         return self._replicas.partition(topic, index)
 
@@ -279,6 +279,8 @@ class _ConfirmedReplicas:
         elif need is ConfirmationNeed.COMMITTED:
             is_confirmed = self._verdict.allows_committed_access(state, partition)
         else:
-            is_confirmed = self._verdict.covers(state, partition, is_read=need not in WRITE_NEEDS)
+            is_confirmed = self._verdict.covers(
+                state, partition, is_read=need not in CONFIRMATION_NEEDS_OF_WRITES
+            )
         if not is_confirmed:
             raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, UNCONFIRMED)

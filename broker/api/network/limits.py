@@ -18,9 +18,9 @@ from ottla.core.configs.broker_configs import (
 from ottla.core.errors import ConfigError
 from storage.process.setting_fields import run_time_setting, setting
 
-AUTOMATIC: Final = -1
+AUTOMATIC_BUFFER_SIZE: Final = -1
 """The size of a socket buffer that lets the system grow the buffer as the connection needs."""
-_NODE_BYTES: Final = 256 * 1024 * 1024
+_DEFAULT_NODE_BYTES_MAX: Final = 256 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +36,7 @@ class NetworkLimits:
     """The limit for one frame, without its length field."""
     node_bytes_max: int = setting(
         "queued.max.request.bytes",
-        _NODE_BYTES,
+        _DEFAULT_NODE_BYTES_MAX,
         "The bytes of waiting requests that a node holds. Above them it reads no further requests. "
         "With 0 or -1, the default applies: there is always a limit.",
         minimum=-1,
@@ -51,18 +51,18 @@ class NetworkLimits:
     """A connection is idle while it receives no byte and has no request in flight."""
     send_buffer_bytes: int = setting(
         "socket.send.buffer.bytes",
-        AUTOMATIC,
+        AUTOMATIC_BUFFER_SIZE,
         "The send buffer (SO_SNDBUF) of a client's connection. With -1, the system grows it "
         "as needed, which suits distant clients.",
-        minimum=AUTOMATIC,
+        minimum=AUTOMATIC_BUFFER_SIZE,
         maximum=2**31 - 1,
     )
     receive_buffer_bytes: int = setting(
         "socket.receive.buffer.bytes",
-        AUTOMATIC,
+        AUTOMATIC_BUFFER_SIZE,
         "The receive buffer (SO_RCVBUF) of a client's connection. With -1, the system grows it "
         "as needed, which suits distant clients.",
-        minimum=AUTOMATIC,
+        minimum=AUTOMATIC_BUFFER_SIZE,
         maximum=2**31 - 1,
     )
     connections_max: int = run_time_setting(MAX_CONNECTIONS)
@@ -94,7 +94,7 @@ class NetworkLimits:
     """
     backlog: int = 512
     """The most connections that the kernel has accepted and the node has not (listen(2))."""
-    guest_bytes_max: int = 16 * 1024 * 1024
+    unauthenticated_bytes_max: int = 16 * 1024 * 1024
     """The limit for the large frames of all clients that have not authenticated. `node_bytes_max`
     does not include these frames, so that such clients cannot keep others from sending.
     """
@@ -105,7 +105,7 @@ class NetworkLimits:
 
     def __post_init__(self) -> None:
         if self.node_bytes_max <= 0:
-            object.__setattr__(self, "node_bytes_max", _NODE_BYTES)
+            object.__setattr__(self, "node_bytes_max", _DEFAULT_NODE_BYTES_MAX)
         if (fault := MAX_CONNECTIONS_PER_IP_OVERRIDES.fault(self.connections_by_host)) is not None:
             raise ConfigError(fault)
         if 0 in (self.send_buffer_bytes, self.receive_buffer_bytes):

@@ -55,9 +55,9 @@ logger = logging.getLogger(__name__)
 
 _READ_AHEAD_THREADS: Final = 4
 _SWEEP_MS_MAX: Final = 5_000
-_SHORTAGE_REPORTED_MS: Final = 3_000
+_DESCRIPTOR_SHORTAGE_REPORT_DURATION_MS: Final = 3_000
 """How long a refusal for lack of descriptors is reported as a problem."""
-CONNECTION_BYTES: Final = 80 * 1024
+MEMORY_BYTES_PER_CONNECTION: Final = 80 * 1024
 """The memory that an idle connection with TLS uses."""
 _CONNECTIONS_MIN: Final = 256
 """This many connections are accepted even while memory is short."""
@@ -131,11 +131,13 @@ class Server:
         self.account = NodeAccount(self.limits.node_requests_max, self.limits.node_bytes_max)
         # The executor's threads start with the first read that misses the page cache.
         self.executor = ThreadPoolExecutor(_READ_AHEAD_THREADS, thread_name_prefix="read-ahead")
-        self.guests = NodeAccount(self.limits.node_requests_max, self.limits.guest_bytes_max)
+        self.guests = NodeAccount(
+            self.limits.node_requests_max, self.limits.unauthenticated_bytes_max
+        )
         self._listeners = tuple(listeners)
         self.clock = clock or SystemClock()
         self.client_log = ClientLog(self.clock)
-        self._servers: list[Acceptor] = []
+        self._acceptors: list[Acceptor] = []
         self._connections: set[Connection] = set()
         self._by_address: Counter[str] = Counter()
         self._eviction: EvictionPolicy[Connection | Handshake] = EvictionPolicy()
@@ -239,7 +241,11 @@ class Server:
         shortage = self._descriptor_shortage()
         if shortage is None and self._last_shortage is not None:
             refused_ms, reason = self._last_shortage
-            shortage = reason if self.clock.now_ms() - refused_ms < _SHORTAGE_REPORTED_MS else None
+            shortage = (
+                reason
+                if self.clock.now_ms() - refused_ms < _DESCRIPTOR_SHORTAGE_REPORT_DURATION_MS
+                else None
+            )
         if shortage is None:
             return
         soft_limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -266,9 +272,9 @@ class Server:
 
     def fit_to_memory(self) -> None:
         """Adjust the buffers and accounts to the node's memory limit and its free memory."""
-        self.pool.limit(budget.count_for(BufferKind.RECEIVE_BUFFERS, POOLED_BUFFER_BYTES))
-        self.account.resize(budget.limit_to_free(self.limits.node_bytes_max))
-        self.unsent.bytes_max = budget.limit_to_free(budget.bytes_for(BufferKind.RESPONSES))
+        self.pool.limit(budget.item_limit_for(BufferKind.RECEIVE_BUFFERS, POOLED_BUFFER_BYTES))
+        self.account.resize(budget.cap_by_free_memory(self.limits.node_bytes_max))
+        self.unsent.bytes_max = budget.cap_by_free_memory(budget.bytes_for(BufferKind.RESPONSES))
 
     async def shed(self, wanted_bytes: int) -> int:
         """Close the connections that occupy most memory, until about `wanted_bytes` are freed.
@@ -299,9 +305,9 @@ class Server:
             for listener in self._listeners:
                 await self._bind(listener)
         except BaseException:
-            for server in self._servers:
+            for server in self._acceptors:
                 server.close()
-            self._servers.clear()
+            self._acceptors.clear()
             raise
 
     async def run(self) -> None:
@@ -310,7 +316,7 @@ class Server:
             async with asyncio.TaskGroup() as tasks:
                 self._tasks = tasks
                 tasks.create_task(self._address_limits.run())
-                for server in self._servers:
+                for server in self._acceptors:
                     await server.start_serving()
                 while not self._closing.is_set():
                     try:
@@ -321,12 +327,12 @@ class Server:
                 await self._drain()
                 self._tasks = None
                 # Cancel the handlers' coroutines that still wait: nobody reads their responses.
-                raise _Stop
-        except* _Stop:
+                raise _StopServer
+        except* _StopServer:
             pass
         finally:
             self._tasks = None
-            for server in self._servers:
+            for server in self._acceptors:
                 server.close()
             for connection in tuple(self._connections):
                 connection.abort()
@@ -341,7 +347,7 @@ class Server:
         self._closing.set()
         if self._tasks is not None:
             await self._closed.wait()
-        for server in self._servers:
+        for server in self._acceptors:
             server.close()
 
     # --- for connections ---
@@ -353,8 +359,8 @@ class Server:
             return refusal
         self._connections.add(connection)
         self._by_address[address] += 1
-        self._eviction.add_guest(connection, address)
-        self._connection_eviction.add_guest(connection, address)
+        self._eviction.add_unauthenticated(connection, address)
+        self._connection_eviction.add_unauthenticated(connection, address)
         delay_ms = self.connection_delay_ms(address)
         if delay_ms:
             self.refused += 1
@@ -371,7 +377,9 @@ class Server:
             return f"{limit} connections from this address are open ({setting})"
         count = len(self._connections) - len(self._displaced)
         memory_connections_max = (
-            0 if budget.is_short else budget.count_for(BufferKind.CONNECTIONS, CONNECTION_BYTES)
+            0
+            if budget.is_short
+            else budget.item_limit_for(BufferKind.CONNECTIONS, MEMORY_BYTES_PER_CONNECTION)
         )
         if count >= self.limits.connections_max:
             if not self._displace(self._connection_eviction.evict_for(address)):
@@ -393,7 +401,7 @@ class Server:
         if address is None:
             self._eviction.discard(handshake)
         else:
-            self._eviction.add_guest(handshake, address)
+            self._eviction.add_unauthenticated(handshake, address)
 
     def evict_for(self, address: str) -> bool:
         return self._displace(self._eviction.evict_for(address))
@@ -467,15 +475,17 @@ class Server:
         first_socket, *_ = server.sockets
         _, port, *_ = first_socket.getsockname()
         self.ports[listener.name] = port
-        self._servers.append(
+        self._acceptors.append(
             Acceptor(
                 server,
                 accept,
                 listener.ssl_context,
                 listener.name,
                 backlog=self.limits.backlog,
-                handshakes_max=budget.count_for(
-                    BufferKind.CONNECTIONS, 4 * CONNECTION_BYTES, self.limits.connections_max
+                handshakes_max=budget.item_limit_for(
+                    BufferKind.CONNECTIONS,
+                    4 * MEMORY_BYTES_PER_CONNECTION,
+                    self.limits.connections_max,
                 ),
                 descriptors=self,
                 proxies=listener.proxies,
@@ -483,7 +493,7 @@ class Server:
                 client_log=self.client_log,
             )
         )
-        for listening in self._servers[-1].sockets:
+        for listening in self._acceptors[-1].sockets:
             self.socket_buffers.prepare(listening)
 
     def _sweep_ms(self) -> float:
@@ -506,7 +516,7 @@ class Server:
                 connection.end(None)  # clients expect this, so it needs no log line
 
     async def _drain(self) -> None:
-        for server in self._servers:
+        for server in self._acceptors:
             server.close()
         connection_closed = asyncio.Event()
         for connection in tuple(self._connections):
@@ -522,5 +532,5 @@ class Server:
             )
 
 
-class _Stop(Exception):
+class _StopServer(Exception):
     """Ends the server's task group, and cancels the handlers' tasks in it."""

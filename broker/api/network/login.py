@@ -9,7 +9,7 @@ from struct import Struct
 from typing import Final
 
 from broker.api.network.exchange import Exchange
-from broker.api.network.framing import API_KEY, REQUEST_BYTES_MIN, FrameBuffer
+from broker.api.network.framing import API_KEY_STRUCT, REQUEST_BYTES_MIN, FrameBuffer
 from broker.api.network.host import Host
 from broker.api.security.principal_rules import PrincipalRules
 from broker.api.security.sasl.authentication import Authentication, SaslListener, State
@@ -17,7 +17,7 @@ from broker.api.security.session import Session
 from ottla.core.clock import client_timestamp_ms
 from ottla.protocol.api import ApiKey
 
-_TOKEN_REQUEST: Final = Struct(">hhihi")
+_SASL_AUTHENTICATE_HEADER: Final = Struct(">hhihi")
 """The header of SaslAuthenticate 0 without a client id, and the length of its token.
 
 Old clients send a bare SASL token, which is wrapped in this header for the dispatcher.
@@ -146,10 +146,10 @@ class SaslLogin:
         view, sasl, dispatcher = self._frames.view, self._sasl, self._host.dispatcher
         if sasl.expects_bare_token:
             token = view[start:end]
-            request = _TOKEN_REQUEST.pack(ApiKey.SASL_AUTHENTICATE, 0, 0, -1, len(token))
+            request = _SASL_AUTHENTICATE_HEADER.pack(ApiKey.SASL_AUTHENTICATE, 0, 0, -1, len(token))
             frame = memoryview(request + token)
             return dispatcher.dispatch(self._session, frame, 0, len(frame))
-        (key,) = API_KEY.unpack_from(view, start)
+        (key,) = API_KEY_STRUCT.unpack_from(view, start)
         reason = sasl.refusal(key, self._host.clock.now_ms())
         if reason is not None:
             dispatcher.note_refused_login(self._session, key, reason)

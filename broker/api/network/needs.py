@@ -78,11 +78,11 @@ class ConfirmationNeed(Enum):
     """
 
 
-SERVED_UNCONFIRMED: Final = frozenset(
+NEEDS_WITHOUT_WAIT: Final = frozenset(
     {ConfirmationNeed.COMMITTED, ConfirmationNeed.COMMAND, ConfirmationNeed.ROUTES}
 )
 """The needs whose requests never wait for a confirmation."""
-WRITE_NEEDS: Final = frozenset(
+CONFIRMATION_NEEDS_OF_WRITES: Final = frozenset(
     {
         ConfirmationNeed.LEADER_WRITE,
         ConfirmationNeed.COORDINATOR_WRITE,
@@ -92,7 +92,7 @@ WRITE_NEEDS: Final = frozenset(
 )
 """The needs of requests that write. A lone surviving broker serves all requests except these."""
 
-_APIS_BY_NEED: Final = {
+_APIS_BY_CONFIRMATION_NEED: Final = {
     ConfirmationNeed.NOTHING: """
         API_VERSIONS SASL_HANDSHAKE SASL_AUTHENTICATE GET_TELEMETRY_SUBSCRIPTIONS PUSH_TELEMETRY
         DESCRIBE_LOG_DIRS ALTER_REPLICA_LOG_DIRS""",
@@ -123,8 +123,10 @@ _APIS_BY_NEED: Final = {
         DESCRIBE_DELEGATION_TOKEN LIST_PARTITION_REASSIGNMENTS""",
     ConfirmationNeed.ROUTES: "METADATA",
 }
-NEEDS: Final[Mapping[ApiKey, ConfirmationNeed]] = {
-    ApiKey[name]: need for need, names in _APIS_BY_NEED.items() for name in names.split()
+CONFIRMATION_NEED_BY_API: Final[Mapping[ApiKey, ConfirmationNeed]] = {
+    ApiKey[name]: need
+    for need, names in _APIS_BY_CONFIRMATION_NEED.items()
+    for name in names.split()
 }
 """The need of each API. `need_of` has the exceptions for single requests."""
 
@@ -141,10 +143,10 @@ def need_of(
             # `ottla doctor` must be able to ask an isolated broker for its problems.
             return ConfirmationNeed.NOTHING
         case ApiKey.OTTLA_CALL:
-            return _need_of_call(request.name)
+            return _confirmation_need_of_call(request.name)
         case ApiKey.INCREMENTAL_ALTER_CONFIGS if is_call_without_controller(api_key, request):
             return ConfirmationNeed.NOTHING
-    return NEEDS[api_key]
+    return CONFIRMATION_NEED_BY_API[api_key]
 
 
 def _may_report_missing_topic(version: int, request: MetadataRequest, state: ClusterState) -> bool:
@@ -165,7 +167,7 @@ def _concerns_only_brokers(request: DescribeConfigsRequest) -> bool:
     return all(resource.resource_type in kinds for resource in paced(request.resources))
 
 
-def _need_of_call(name: str) -> ConfirmationNeed:
+def _confirmation_need_of_call(name: str) -> ConfirmationNeed:
     from ottla.protocol.calls.table import CALLS  # imported late, for a faster start
 
     call = CALLS.get(name)
@@ -181,7 +183,7 @@ def _need_of_call(name: str) -> ConfirmationNeed:
 def is_call_without_controller(api_key: ApiKey, request: AnyRequest) -> bool:
     """Return whether this is one of Ottla's own calls that must work without a controller."""
     if api_key is ApiKey.OTTLA_CALL:
-        return _need_of_call(request.name) is not ConfirmationNeed.COMMAND
+        return _confirmation_need_of_call(request.name) is not ConfirmationNeed.COMMAND
     return (
         api_key is ApiKey.INCREMENTAL_ALTER_CONFIGS
         and len(request.resources) == 1

@@ -44,7 +44,7 @@ def may_overlap(earlier: int, later: int) -> bool:
     return (earlier, later) in OVERLAPS
 
 
-def ends_wait(earlier: int, later: int) -> bool:
+def ends_earlier_long_poll(earlier: int, later: int) -> bool:
     """Return whether the earlier request stops waiting for records, so that the later one can
     begin.
 

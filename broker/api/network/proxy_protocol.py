@@ -27,8 +27,8 @@ from ottla.core.errors import ConfigError, DecodeError
 from storage.process.setting_fields import setting
 
 TRUSTED_PROXIES: Final = "ottla.proxy.protocol.trusted.proxies"
-POOLS_CONNECTIONS: Final = "ottla.proxy.pools.connections"
-UNEXPECTED_HEADER: Final = (
+POOLS_CONNECTIONS_SETTING: Final = "ottla.proxy.pools.connections"
+UNEXPECTED_HEADER_MESSAGE: Final = (
     "a load balancer sends the PROXY protocol where none is expected: add its address to "
     f"{TRUSTED_PROXIES}, or turn the protocol off"
 )
@@ -41,7 +41,7 @@ _TEXT_BYTES_MAX: Final = 107
 _TEXT_HEADER: Final = re.compile(r"PROXY TCP([46]) ([^ %]+) ([^ %]+) (0|[1-9]\d*) (0|[1-9]\d*)\r\n")
 _BINARY_SIGNATURE: Final = b"\r\n\r\n\0\r\nQUIT\n"
 _COMMAND_AT, _FAMILY_AT, _LENGTH_AT = 12, 13, 14
-_FIXED_BYTES: Final = 16
+_BINARY_HEADER_FIXED_BYTES: Final = 16
 _PORT_BYTES: Final = 2
 _LOCAL, _PROXY = 0x20, 0x21
 _ADDRESS_BYTES: Final = {0x11: 4, 0x21: 16}
@@ -62,7 +62,7 @@ class ProxySettings:
         per_listener=True,
     )
     pools_connections: bool = setting(
-        POOLS_CONNECTIONS,
+        POOLS_CONNECTIONS_SETTING,
         False,
         "Whether a proxy spreads one client's requests over several connections. If true, "
         "transactions behind it need no retries, but the broker cannot refuse their late requests.",
@@ -71,7 +71,7 @@ class ProxySettings:
 
     def is_pooled(self, overrides: ListenerOverrides) -> bool:
         """Return whether a proxy pools the connections of the listener with these overrides."""
-        return bool(overrides.get(POOLS_CONNECTIONS, self.pools_connections))
+        return bool(overrides.get(POOLS_CONNECTIONS_SETTING, self.pools_connections))
 
     def networks(self, overrides: ListenerOverrides) -> tuple[Network, ...]:
         """Return the networks of the trusted proxies of the listener with these overrides.
@@ -110,7 +110,7 @@ def is_header(first: bytes) -> bool:
     return first in (_TEXT_SIGNATURE[:4], _BINARY_SIGNATURE[:4])
 
 
-async def refuse_header(client: socket.socket) -> None:
+async def reject_unexpected_header(client: socket.socket) -> None:
     """Wait for the first bytes of a peer that is not a trusted proxy, and leave them unread. Raises
     DecodeError if they begin a PROXY header.
 
@@ -125,7 +125,7 @@ async def refuse_header(client: socket.socket) -> None:
         loop.remove_reader(client.fileno())
     with contextlib.suppress(BlockingIOError):
         if is_header(client.recv(4, socket.MSG_PEEK)):
-            raise DecodeError(UNEXPECTED_HEADER)
+            raise DecodeError(UNEXPECTED_HEADER_MESSAGE)
 
 
 def missing_bytes(received: bytes) -> int:
@@ -144,9 +144,11 @@ def missing_bytes(received: bytes) -> int:
             "protocol on in the load balancer"
         )
     length = (
-        int.from_bytes(received[_LENGTH_AT:_FIXED_BYTES]) if len(received) >= _FIXED_BYTES else 0
+        int.from_bytes(received[_LENGTH_AT:_BINARY_HEADER_FIXED_BYTES])
+        if len(received) >= _BINARY_HEADER_FIXED_BYTES
+        else 0
     )
-    return _FIXED_BYTES + length - len(received)
+    return _BINARY_HEADER_FIXED_BYTES + length - len(received)
 
 
 def parse_client_address(header: bytes) -> Address | None:
@@ -176,7 +178,7 @@ def _parse_text_header(header: bytes) -> Address | None:
 def _parse_binary_header(header: bytes) -> Address | None:
     command = header[_COMMAND_AT]
     family = header[_FAMILY_AT]
-    block = header[_FIXED_BYTES:]
+    block = header[_BINARY_HEADER_FIXED_BYTES:]
     if command == _LOCAL or (command == _PROXY and family in _FAMILIES_WITHOUT_CLIENT):
         return None
     size = _ADDRESS_BYTES.get(family)

@@ -16,11 +16,11 @@ from broker.api.handlers.spec import CloseConnection
 from broker.api.network import order
 from broker.api.network.connection_account import ConnectionAccount
 from broker.api.network.exchange import Exchange, ExchangeReply
-from broker.api.network.framing import API_KEY
+from broker.api.network.framing import API_KEY_STRUCT
 from broker.api.network.host import Host
 from broker.api.network.send_buffer import SendBuffer
 
-_SLOT_BYTES: Final = 2 * 1024
+_MEMORY_BYTES_PER_REQUEST: Final = 2 * 1024
 """The estimated size of the objects of a waiting request."""
 _UNCOUNTED_BYTES_MAX: Final = 4 * 1024
 """A request of up to this size is not counted in any account while it waits alone. The limit of
@@ -73,7 +73,7 @@ class ResponseQueue:
     @property
     def memory_bytes(self) -> int:
         """The estimated memory of the waiting requests."""
-        return self._counted_bytes + len(self.slots) * _SLOT_BYTES
+        return self._counted_bytes + len(self.slots) * _MEMORY_BYTES_PER_REQUEST
 
     def may_add(self) -> bool:
         """Return whether the limits allow one more request. At least one request must already be
@@ -101,10 +101,10 @@ class ResponseQueue:
         """
         waiting = self.slots[-1]
         earlier = waiting.route.api_entry.spec.api_key
-        (later,) = API_KEY.unpack_from(view, start)
+        (later,) = API_KEY_STRUCT.unpack_from(view, start)
         if order.may_overlap(earlier, later):
             return True
-        if order.ends_wait(earlier, later):
+        if order.ends_earlier_long_poll(earlier, later):
             waiting.end_wait()
         return False
 

@@ -35,7 +35,7 @@ from broker.api.network.client_times import client_times
 from broker.api.network.direct_fetch import DirectFetch
 from broker.api.network.direct_produce import DirectProduce
 from broker.api.network.exchange import ApiEntry, Route
-from broker.api.network.needs import NEEDS, AnyRequest, ConfirmationNeed
+from broker.api.network.needs import CONFIRMATION_NEED_BY_API, AnyRequest, ConfirmationNeed
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.forwarded import FORWARDED
@@ -231,7 +231,7 @@ def _new_entry(spec: HandlerSpec) -> ApiEntry:
         requests=[0] * len(versions),
         durations=DurationHistogram(),
         is_forwarded=key in FORWARDED,
-        is_command=NEEDS[key] is ConfirmationNeed.COMMAND,
+        is_command=CONFIRMATION_NEED_BY_API[key] is ConfirmationNeed.COMMAND,
     )
 
 

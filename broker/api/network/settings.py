@@ -136,7 +136,7 @@ class ClientTlsSettings:
         def load() -> tuple[ssl.SSLContext, float | None]:
             context = self.context(revocations)
             return context, expiry_timestamp(
-                self._plain_context(), self._certificate_path, self._authority_path
+                self._basic_server_context(), self._certificate_path, self._authority_path
             )
 
         files = (self.certificate, self.key, self.authority)
@@ -189,14 +189,14 @@ class ClientTlsSettings:
 
         return ServedChain(self._certificate_path, self._authority_path)
 
-    def _plain_context(self) -> ssl.SSLContext:
+    def _basic_server_context(self) -> ssl.SSLContext:
         return basic_server_context(self._certificate_path, self.key, self.key_password)
 
     def _faults(self, hosts: Sequence[str]) -> list[str]:
         """Return why clients would refuse the certificate, whoever has signed it."""
         faults: list[str] = []
         for host in dict.fromkeys(hosts):
-            fault = verification_failure(self._plain_context(), self._certificate_path, host)
+            fault = verification_failure(self._basic_server_context(), self._certificate_path, host)
             if fault is not None:
                 remedy = _REMEDIES.get(fault, "take a certificate that is valid for this name")
                 faults.append(

@@ -16,7 +16,7 @@ import termios
 from collections import OrderedDict
 from typing import Final
 
-from broker.api.network.limits import AUTOMATIC, NetworkLimits
+from broker.api.network.limits import AUTOMATIC_BUFFER_SIZE, NetworkLimits
 from ottla.core.clock import Clock
 from ottla.core.system.operating_system import enable_buffer_autotuning
 from storage.process.memory import BufferKind, MemoryBudget
@@ -46,7 +46,8 @@ class SocketBuffers:
             socket.SO_RCVBUF: limits.receive_buffer_bytes,
         }
         self._large_bytes = max(
-            GROWN_BUFFER_BYTES if size == AUTOMATIC else 2 * size for size in self._sizes.values()
+            GROWN_BUFFER_BYTES if size == AUTOMATIC_BUFFER_SIZE else 2 * size
+            for size in self._sizes.values()
         )
         self._unused: OrderedDict[asyncio.BaseTransport, None] = OrderedDict()
         """Connections that have large buffers and have never needed them, the oldest first."""
@@ -59,12 +60,12 @@ class SocketBuffers:
         Connections inherit the sizes, early enough for the window of TCP's handshake.
         """
         for option, size in self._sizes.items():
-            if size != AUTOMATIC:
+            if size != AUTOMATIC_BUFFER_SIZE:
                 with contextlib.suppress(OSError):  # `size_warnings` reports it
                     listening.setsockopt(socket.SOL_SOCKET, option, size)
 
     def add(self, transport: asyncio.BaseTransport) -> None:
-        if self._make_room():
+        if self._try_free_large_buffers():
             self._unused[transport] = None
         else:
             self._shrink(transport)
@@ -73,22 +74,22 @@ class SocketBuffers:
         self._unused.pop(transport, None)
         self._needed_ms.pop(transport, None)
 
-    def note_need(self, transport: asyncio.BaseTransport) -> None:
+    def request_large_buffers(self, transport: asyncio.BaseTransport) -> None:
         """Record that a connection needs large buffers, because it transfers a request or a
         response in several pieces.
         """
         if transport not in self._needed_ms and transport not in self._unused:
-            if not self._make_room():
+            if not self._try_free_large_buffers():
                 return
             self._enlarge(transport)
         self.discard(transport)
         self._needed_ms[transport] = self._clock.now_ms()
 
-    def _make_room(self) -> bool:
+    def _try_free_large_buffers(self) -> bool:
         """Return whether one more connection may have large buffers. This may shrink those of an
         idle connection.
         """
-        count_max = self._budget.count_for(BufferKind.SOCKETS, self._large_bytes)
+        count_max = self._budget.item_limit_for(BufferKind.SOCKETS, self._large_bytes)
         while len(self._unused) + len(self._needed_ms) >= count_max:
             oldest = next(iter(self._unused or self._needed_ms))
             if (
@@ -97,7 +98,7 @@ class SocketBuffers:
             ):
                 return False
             if queued_bytes(oldest) > 2 * SMALL_BUFFER_BYTES:  # a smaller size would free nothing
-                self.note_need(oldest)
+                self.request_large_buffers(oldest)
             else:
                 self.discard(oldest)
                 self._shrink(oldest)
@@ -105,14 +106,14 @@ class SocketBuffers:
 
     def _shrink(self, transport: asyncio.BaseTransport) -> None:
         for option, size in self._sizes.items():
-            if size == AUTOMATIC or size > SMALL_BUFFER_BYTES:
+            if size == AUTOMATIC_BUFFER_SIZE or size > SMALL_BUFFER_BYTES:
                 _set_option(transport, option, SMALL_BUFFER_BYTES)
 
     def _enlarge(self, transport: asyncio.BaseTransport) -> None:
         sock = _socket_of(transport)
         can_grow = sock is not None and enable_buffer_autotuning(sock)
         for option, size in self._sizes.items():
-            if size != AUTOMATIC:
+            if size != AUTOMATIC_BUFFER_SIZE:
                 _set_option(transport, option, size)
             elif not can_grow:
                 _set_option(transport, option, GROWN_BUFFER_BYTES // 2)
@@ -128,7 +129,7 @@ def size_warnings(limits: NetworkLimits) -> list[str]:
         ("send", socket.SO_SNDBUF, limits.send_buffer_bytes, "net.core.wmem_max"),
         ("receive", socket.SO_RCVBUF, limits.receive_buffer_bytes, "net.core.rmem_max"),
     ):
-        if size == AUTOMATIC:
+        if size == AUTOMATIC_BUFFER_SIZE:
             continue
         with socket.socket() as probe:
             with contextlib.suppress(OSError):

@@ -45,7 +45,7 @@ CHUNK_BYTES: Final = 1024 * 1024
 """The most that the writer sends or reads ahead at once. After sending that much to a fast peer, it
 lets other connections run."""
 TLS_CHUNK_BYTES: Final = 256 * 1024
-INLINE_BYTES: Final = 16 * 1024
+INLINE_SLICE_BYTES_MAX: Final = 16 * 1024
 """A cached slice up to this size is copied into the response, which saves a system call."""
 CONCURRENT_READS_MAX: Final = 8
 _read_semaphores: Final[WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Semaphore]] = (
@@ -64,7 +64,7 @@ class FileSlice(Protocol):
     def fileno(self) -> int: ...
 
 
-Part: TypeAlias = "bytes | bytearray | memoryview | FileSlice"
+ResponsePart: TypeAlias = "bytes | bytearray | memoryview | FileSlice"
 
 
 class _SliceProgress:
@@ -94,7 +94,7 @@ class ResponseWriter:
         "_file_bytes",
         "_is_blocked",
         "_is_waiting",
-        "_is_watching",
+        "_is_watching_writable",
         "_loop",
         "_on_drained",
         "_on_failure",
@@ -124,7 +124,7 @@ class ResponseWriter:
         self._is_blocked = False  # the transport holds bytes that the socket has not accepted
         # A slice waits for a writable socket, a read-ahead or the next iteration of the loop.
         self._is_waiting = False
-        self._is_watching = False
+        self._is_watching_writable = False
         self._closed = False
         self._duplicate_socket: socket.socket | None = None
         is_plain = transport.get_extra_info("sslcontext") is None
@@ -158,7 +158,7 @@ class ResponseWriter:
             self._transport.write(data)
         return not self._is_blocked and not self._queue
 
-    def write_parts(self, parts: Sequence[Part]) -> None:
+    def write_parts(self, parts: Sequence[ResponsePart]) -> None:
         """Send the parts of one response."""
         if self._closed:
             return
@@ -208,7 +208,7 @@ class ResponseWriter:
                 self._loop.call_soon(self._continue)
             elif isinstance(part, _SliceProgress):
                 bytes_left -= max(
-                    self._send_slice_chunk(part), INLINE_BYTES
+                    self._send_slice_chunk(part), INLINE_SLICE_BYTES_MAX
                 )  # short slices cost system calls too
             elif len(part) > chunk_bytes:
                 queue[0] = memoryview(part)[chunk_bytes:]
@@ -218,7 +218,7 @@ class ResponseWriter:
             else:
                 queue.popleft()
                 self._queued_bytes -= len(part)
-                bytes_left -= max(len(part), INLINE_BYTES)
+                bytes_left -= max(len(part), INLINE_SLICE_BYTES_MAX)
                 self._transport.write(part)
 
     def _continue(self) -> None:
@@ -250,7 +250,7 @@ class ResponseWriter:
         left = source.size - sending.sent
         try:
             if sending.check is not None or needs_check(source):
-                return self._check_again(sending)
+                return self._verify_next_piece(sending)
             descriptor = source.fileno()
             position = source.position + sending.sent
             count = sending.cached - sending.sent
@@ -259,7 +259,7 @@ class ResponseWriter:
                 sending.cached += count
                 if isinstance(source, CheckedSlice):
                     if not (source.is_cached or is_cached(descriptor, position, count)):
-                        return self._check_again(sending)
+                        return self._verify_next_piece(sending)
                 elif not is_cached(descriptor, position, count):
                     self._read_ahead(descriptor, position, count)
                     return 0
@@ -286,7 +286,7 @@ class ResponseWriter:
             self._queue.popleft()
         return sent
 
-    def _check_again(self, sending: _SliceProgress) -> int:
+    def _verify_next_piece(self, sending: _SliceProgress) -> int:
         """Verify the next piece of a slice, and queue its unsent bytes.
 
         Returns the number of bytes to charge against the limit for one `_drain` call.
@@ -294,14 +294,14 @@ class ResponseWriter:
         sending.check = sending.check or SliceCheck(cast(LogSlice, sending.source))
         check = copy.copy(sending.check)
         if (batches := check.check_cached_piece()) is not None:
-            self._queue_checked(sending, check, batches)
+            self._queue_verified_batches(sending, check, batches)
         else:
             self._is_waiting = True
-            reading = self._loop.create_task(self._read_checked(check))
-            reading.add_done_callback(partial(self._on_checked, sending, check))
+            reading = self._loop.create_task(self._read_and_verify_piece(check))
+            reading.add_done_callback(partial(self._on_piece_verified, sending, check))
         return self._chunk_bytes // 2
 
-    async def _read_checked(self, check: SliceCheck) -> memoryview:
+    async def _read_and_verify_piece(self, check: SliceCheck) -> memoryview:
         """Read and check a piece in a thread, with at most CONCURRENT_READS_MAX such reads at a
         time.
 
@@ -311,7 +311,7 @@ class ResponseWriter:
         async with _read_semaphores.setdefault(self._loop, asyncio.Semaphore(CONCURRENT_READS_MAX)):
             return await self._loop.run_in_executor(self._executor, check.read_and_check_piece)
 
-    def _on_checked(
+    def _on_piece_verified(
         self, sending: _SliceProgress, check: SliceCheck, reading: asyncio.Future[memoryview]
     ) -> None:
         error = "the broker stops" if reading.cancelled() else reading.exception()
@@ -320,10 +320,10 @@ class ResponseWriter:
         if error is not None:
             self._fail(f"sending records failed: {error}")
             return
-        self._queue_checked(sending, check, reading.result())
+        self._queue_verified_batches(sending, check, reading.result())
         self._continue()
 
-    def _queue_checked(
+    def _queue_verified_batches(
         self, sending: _SliceProgress, check: SliceCheck, batches: memoryview
     ) -> None:
         """Queue the unsent bytes of checked batches.
@@ -356,12 +356,12 @@ class ResponseWriter:
 
     def _watch_writable(self) -> None:
         self._is_waiting = True
-        self._is_watching = True
+        self._is_watching_writable = True
         self._loop.add_writer(self._socket().fileno(), self._on_writable)
 
     def _unwatch_writable(self) -> None:
-        if self._is_watching and self._duplicate_socket is not None:
-            self._is_watching = False
+        if self._is_watching_writable and self._duplicate_socket is not None:
+            self._is_watching_writable = False
             self._loop.remove_writer(self._duplicate_socket.fileno())
 
     def _on_writable(self) -> None:
@@ -384,11 +384,15 @@ class ResponseWriter:
 
 
 def read_cached(source: FileSlice) -> bytes | None:
-    """Return the bytes of a slice of up to INLINE_BYTES if they are in the page cache,
+    """Return the bytes of a slice of up to INLINE_SLICE_BYTES_MAX if they are in the page cache,
     else None.
     """
     size = source.size
-    if size > INLINE_BYTES or budget.response_bytes_max <= INLINE_BYTES or needs_check(source):
+    if (
+        size > INLINE_SLICE_BYTES_MAX
+        or budget.response_bytes_max <= INLINE_SLICE_BYTES_MAX
+        or needs_check(source)
+    ):
         return None
     try:
         data = read_if_cached(source.fileno(), source.position, size)

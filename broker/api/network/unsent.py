@@ -11,12 +11,12 @@ from typing import Final, Protocol
 
 from storage.process.memory import UNLIMITED, MemoryBudget
 
-COPY_BYTES_MIN: Final = 16 * 1024
+RESPONSE_LIMIT_BYTES_MIN: Final = 16 * 1024
 """The lowest value of `response_bytes_max`.
 
 It applies once unsent responses use half of their limit.
 """
-UNCOUNTED_BYTES: Final = 2 * COPY_BYTES_MIN
+UNCOUNTED_BYTES_PER_CONNECTION: Final = 2 * RESPONSE_LIMIT_BYTES_MIN
 """This many unsent bytes of each connection are not counted, so that many slow clients with small
 responses are not disconnected.
 """
@@ -51,7 +51,7 @@ class UnsentResponses:
         counted bytes, it is not closed, so a single response may have any size.
         """
         bytes_by_sender = self._bytes_by_sender
-        count = max(held_bytes - UNCOUNTED_BYTES, 0)
+        count = max(held_bytes - UNCOUNTED_BYTES_PER_CONNECTION, 0)
         self.bytes += count - bytes_by_sender.get(sender, 0)
         if has_sent or not count:
             # It has made progress or has nothing left, so it is not the slowest.
@@ -65,4 +65,4 @@ class UnsentResponses:
                 "the client does not receive its responses, and memory for them is used up"
             )
         left = self.bytes_max // 2 - self.bytes
-        self._budget.response_bytes_max = max(left // 4, COPY_BYTES_MIN)
+        self._budget.response_bytes_max = max(left // 4, RESPONSE_LIMIT_BYTES_MIN)

@@ -35,7 +35,7 @@ DECISIONS_MAX: Final = 100_000
 """The most decisions that a broker caches, in at most 50 MB. Beyond that, the whole cache is
 cleared.
 """
-ACLS_PER_FREEZE: Final = 2_000
+ACLS_PER_GC_FREEZE: Final = 2_000
 """The step size for `GcFreezer`, which exempts long-lived objects such as ACLs from garbage
 collection.
 """
@@ -125,14 +125,14 @@ class AclAuthorizer:
         of a group could briefly get a right that the group had lost before the member joined.
         """
         self._acl_count = len(cache.state.acls)
-        self._long_lived = GcFreezer(ACLS_PER_FREEZE)
+        self._gc_freezer = GcFreezer(ACLS_PER_GC_FREEZE)
         self._rights: WeakValueDictionary[tuple[str, str, frozenset[str]], Rights] = (
             WeakValueDictionary()
         )
         """The remembered rights by principal, address and groups, for as long as a connection uses
         them.
         """
-        self._decisions = 0
+        self._cached_decision_count = 0
         """An upper bound for the number of cached decisions.
 
         It is not lowered when a connection closes, only when the whole cache is cleared.
@@ -155,7 +155,7 @@ class AclAuthorizer:
                     self._acl_count -= 1
             self._clear_decisions()
             resolved.invalidate()
-            self._long_lived.note(self._acl_count)
+            self._gc_freezer.note(self._acl_count)
         if changes:
             self._on_change()
 
@@ -210,13 +210,13 @@ class AclAuthorizer:
         return rights.rules
 
     def _count_decision(self) -> None:
-        self._decisions += 1
-        if self._decisions > DECISIONS_MAX:
+        self._cached_decision_count += 1
+        if self._cached_decision_count > DECISIONS_MAX:
             self._clear_decisions()
-            self._decisions = 1
+            self._cached_decision_count = 1
 
     def _clear_decisions(self) -> None:
-        self._decisions = 0
+        self._cached_decision_count = 0
         for rights in self._rights.values():
             rights.forget()
 

@@ -13,8 +13,8 @@ from typing import Final
 
 from ottla.core.security.accounts import CutOffEffect
 
-EFFECTS_MAX: Final = 100
-SIMILAR_NAMES_MAX: Final = 5
+REMEMBERED_PRINCIPALS_MAX: Final = 100
+SIMILAR_PRINCIPALS_MAX: Final = 5
 PRINCIPALS_PER_CHANGE_MAX: Final = 10
 
 
@@ -36,7 +36,7 @@ class CutOffEffects:
         """End the console sessions of these principals, and record the effects of their cut-offs.
 
         `connected` has the principal of each connection before the cut-off. `key` is
-        `ClusterState.cut_off_key`, which maps different spellings of a principal to the same
+        `ClusterState.normalized_principal`, which maps different spellings of a principal to the same
         string.
         """
         in_console = [*self.end_sessions()]
@@ -56,7 +56,7 @@ class CutOffEffects:
             self.by_principal[principal] = CutOffEffect(
                 connections[principal_key],
                 sessions[principal_key],
-                tuple(similar[:SIMILAR_NAMES_MAX]),
+                tuple(similar[:SIMILAR_PRINCIPALS_MAX]),
             )
-            if len(self.by_principal) > EFFECTS_MAX:
+            if len(self.by_principal) > REMEMBERED_PRINCIPALS_MAX:
                 del self.by_principal[next(iter(self.by_principal))]

@@ -15,7 +15,7 @@ from controller.metadata.state import DelegationToken
 from ottla.core.clock import Clock
 from ottla.core.security.scram import ScramCredential, ScramMechanism, new_salt
 
-ITERATIONS: Final = 4096
+SCRAM_ITERATIONS: Final = 4096
 """The SCRAM iterations of a token, which are the fewest that clients accept. More would not help,
 because nobody can guess an HMAC.
 """
@@ -65,7 +65,7 @@ class DelegationTokens:
             return None
         key = (token_id, mechanism)
         if key not in self._credentials:
-            self._credentials[key] = asyncio.create_task(self._derive(*key))
+            self._credentials[key] = asyncio.create_task(self._derive_scram_credential(*key))
         # Shield the task from cancellation, because other logins may wait for it too.
         credential = await asyncio.shield(self._credentials[key])
         return TokenCredential(
@@ -76,15 +76,17 @@ class DelegationTokens:
             frozenset(token.groups),
         )
 
-    async def _derive(self, token_id: str, mechanism: ScramMechanism) -> ScramCredential:
+    async def _derive_scram_credential(
+        self, token_id: str, mechanism: ScramMechanism
+    ) -> ScramCredential:
         password = base64.b64encode(self.hmac_of(token_id)).decode()
         salt = new_salt()
         try:
-            salted = await self._derivations.salted(mechanism, password, salt, ITERATIONS)
+            salted = await self._derivations.salted(mechanism, password, salt, SCRAM_ITERATIONS)
         except AuthenticationUnavailable:
             self._credentials.pop((token_id, mechanism), None)
             raise
-        return ScramCredential.from_salted_password(mechanism, salted, salt, ITERATIONS)
+        return ScramCredential.from_salted_password(mechanism, salted, salt, SCRAM_ITERATIONS)
 
     def _on_delta(self, delta: MetadataDelta) -> None:
         if delta.snapshot:

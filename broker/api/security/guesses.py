@@ -34,7 +34,7 @@ KEYS_MAX: Final = 10_000
 Value = TypeVar("Value")
 
 
-def _remember(table: OrderedDict[int, Value], key: int, value: Value) -> None:
+def _put_in_lru_table(table: OrderedDict[int, Value], key: int, value: Value) -> None:
     table[key] = value
     table.move_to_end(key)
     if len(table) > KEYS_MAX:
@@ -56,7 +56,7 @@ class _FailureCounts:
     def add(self, key: int, now_ms: int) -> None:
         zero_ms = max(self._zero_ms.get(key, now_ms), now_ms) + FAILURE_DECAY_MS
         latest_ms = now_ms + (self._free + DOUBLINGS_MAX - 1) * FAILURE_DECAY_MS
-        _remember(self._zero_ms, key, min(zero_ms, latest_ms))
+        _put_in_lru_table(self._zero_ms, key, min(zero_ms, latest_ms))
 
 
 class PasswordGuessLimiter:
@@ -85,7 +85,7 @@ class PasswordGuessLimiter:
         applied = counts[:1] if pair in self._known_pairs else counts
         doublings = max(failures.doublings(key, now_ms) for failures, key in applied)
         if is_right:
-            _remember(self._known_pairs, pair, None)
+            _put_in_lru_table(self._known_pairs, pair, None)
         else:
             for failures, key in counts:
                 failures.add(key, now_ms)

@@ -67,10 +67,12 @@ def access_checks(
         for entity_type, path in paths(request_type, version):
             if entity_type in ENTITY_TYPES[right.resource]:
                 has_ids = entity_type is EntityType.TOPIC_ID
-                yield AccessCheck(kind, *_getters(request_type, path), has_ids, right.or_cluster)
+                yield AccessCheck(
+                    kind, *_request_field_getters(request_type, path), has_ids, right.or_cluster
+                )
 
 
-def _getters(
+def _request_field_getters(
     request_type: type[Any], path: tuple[str, ...]
 ) -> tuple[Callable[[Any], Any], Callable[[Any], Any] | None]:
     if len(path) == 1:

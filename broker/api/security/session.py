@@ -93,7 +93,7 @@ class Session:
         "expire_fetch",
         "expires_ms",
         "groups",
-        "has_left",
+        "has_client_disconnected",
         "host",
         "is_pooled",
         "listener_name",
@@ -151,7 +151,7 @@ class Session:
 
         No further request is served. The connection sets this field.
         """
-        self.has_left: Callable[[], bool] = bool
+        self.has_client_disconnected: Callable[[], bool] = bool
         """Returns whether the client has closed its connection, even if the event loop has not
         noticed that yet.
         """
@@ -173,7 +173,7 @@ class Session:
         API and version. They are valid for the current principal and client id.
         """
         self.used_ns = 0
-        """The event loop's time for this client that `ClientTimes` has not collected yet."""
+        """The event loop's time for this client that `LoopTimeByClient` has not collected yet."""
         self.rights: Rights | None = None
         """The authorizer's cached decisions for this client. Only the authorizer uses them."""
         self._quota_client: Client | None = None

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from ottla.core.errors import ConfigError
-from storage.process.setting_fields import NEEDS_NOTHING, setting
+from storage.process.setting_fields import NO_PREREQUISITE, setting
 
 STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 """Kafka's name for its authorizer. Ottla's has the same rules, and the same name turns it on."""
@@ -23,7 +23,7 @@ class AccessSettings:
         "Let clients do only what access control entries allow. Without a value every client may "
         "do everything.",
         choices=("", STANDARD_AUTHORIZER),
-        needs=NEEDS_NOTHING,
+        needs=NO_PREREQUISITE,
     )
     super_users: str = setting(
         "super.users",

@@ -19,13 +19,15 @@ from broker.api.security.session import Session
 from ottla.core.health.problems import encode_within_limit
 from ottla.core.health.steps import Action, manual_step, steps_as_json
 
-HIDDEN: Final = "<hidden>"
-WITHHELD_STEP: Final = manual_step(
+HIDDEN_NAME_PLACEHOLDER: Final = "<hidden>"
+REMEDY_STEP_FOR_HIDDEN_TOPICS: Final = manual_step(
     Action.INVESTIGATE, "a user who may describe all topics sees its cause and remedy"
 )
 """Replaces the steps of a problem that concerns hidden topics."""
 DESCRIBE_TOPIC: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC)
-_SEE_TOPIC_NAME: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC, or_cluster=Operation.ALTER)
+_SEE_TOPIC_NAME_ACCESS: Final = Access(
+    Operation.DESCRIBE, ResourceType.TOPIC, or_cluster=Operation.ALTER
+)
 """The right to see a topic's name.
 
 Alter on the cluster is enough, because such a user can grant itself any right, and must see the
@@ -51,13 +53,13 @@ class VisibleTopics:
         authorizer: Authorizer,
         session: Session,
         existing: Container[str],
-        access: Access = _SEE_TOPIC_NAME,
+        access: Access = _SEE_TOPIC_NAME_ACCESS,
     ) -> None:
         self.covers = Permission(authorizer, session, access).covers
         self._existing = existing
 
     def name(self, topic: str) -> str:
-        return topic if self.covers(topic) else HIDDEN
+        return topic if self.covers(topic) else HIDDEN_NAME_PLACEHOLDER
 
     def text(self, sentence: str) -> str:
         """Return the sentence with the hidden topics masked in lists, partitions and commands."""
@@ -85,7 +87,10 @@ class VisibleTopics:
             entry["cause"] = cause
             paths = (step.get("path", "") for step in entry.get("steps", ()))
             if self._mentions_hidden_topic(" ".join([entry["remedy"], *paths]), masked):
-                entry.update(remedy=WITHHELD_STEP.text, steps=steps_as_json([WITHHELD_STEP]))
+                entry.update(
+                    remedy=REMEDY_STEP_FOR_HIDDEN_TOPICS.text,
+                    steps=steps_as_json([REMEDY_STEP_FOR_HIDDEN_TOPICS]),
+                )
         return encode_within_limit(entries)
 
     def _mentions_hidden_topic(self, remedy: str, masked: Set[str]) -> bool:

@@ -28,7 +28,7 @@ from ottla.core.identifiers import Uuid
 
 INSTANCES_MAX: Final = 10_000
 EXPIRY_MS_MIN: Final = 60_000
-_EXPIRY_INTERVALS: Final = 3
+_PUSH_INTERVALS_UNTIL_EXPIRY: Final = 3
 _SWEEP_MS: Final = 10_000
 _RESUBSCRIBE_CODES: Final = frozenset(
     {ErrorCode.UNKNOWN_SUBSCRIPTION_ID, ErrorCode.UNSUPPORTED_COMPRESSION_TYPE}
@@ -48,7 +48,7 @@ class ClientInstance:
     seen_ms: int
     last_get_ms: int | None = None
     pushed_ms: int | None = None
-    may_push: bool = True
+    may_push_at_once: bool = True
     """Whether the client has not pushed since it got its subscription."""
     terminating: bool = False
     last_error: ErrorCode = ErrorCode.NONE
@@ -62,7 +62,7 @@ class ClientInstance:
         if is_early and self.last_error not in _RESUBSCRIBE_CODES:
             raise _too_early_error()
         self.last_get_ms = now_ms
-        self.may_push = True
+        self.may_push_at_once = True
         self.last_error = ErrorCode.NONE
 
     def check_push(self, now_ms: int, *, terminating: bool) -> None:
@@ -73,9 +73,9 @@ class ClientInstance:
                 ErrorCode.INVALID_REQUEST, "the client has already reported that it terminates"
             )
         is_due = self.pushed_ms is None or now_ms - self.pushed_ms >= self.wanted.interval_ms
-        if self.may_push or is_due:
+        if self.may_push_at_once or is_due:
             self.pushed_ms = now_ms
-            self.may_push = False
+            self.may_push_at_once = False
         elif not terminating:
             raise _too_early_error()
         self.terminating = terminating
@@ -83,7 +83,7 @@ class ClientInstance:
     def is_expired(self, now_ms: int) -> bool:
         """Whether the instance has expired."""
         return now_ms - self.seen_ms > max(
-            EXPIRY_MS_MIN, _EXPIRY_INTERVALS * self.wanted.interval_ms
+            EXPIRY_MS_MIN, _PUSH_INTERVALS_UNTIL_EXPIRY * self.wanted.interval_ms
         )
 
 

@@ -27,7 +27,7 @@ from storage.archive import layout
 from storage.generated.archive_pb2 import Manifest, Term
 
 TERMS_MAX: Final = 1_000
-KEY_TERMS_MAX: Final = 8
+TERMS_IN_MANIFEST_KEY_MAX: Final = 8
 """The most terms in a manifest's key.
 
 The limit exists because a file name has at most 255 bytes, and the name of a pin (an object that
@@ -55,7 +55,7 @@ class Ancestry:
         terms[-1].last_generation = generation
         del manifest.terms[:]
         manifest.terms.extend(_thin_terms(terms, TERMS_MAX))
-        in_key = _thin_terms(terms, KEY_TERMS_MAX)
+        in_key = _thin_terms(terms, TERMS_IN_MANIFEST_KEY_MAX)
         return unique + "".join(f".{term.term_id:08x}{term.last_generation:x}" for term in in_key)
 
 

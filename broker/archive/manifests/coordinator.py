@@ -42,7 +42,7 @@ from broker.archive import membership, selection
 from broker.archive.cuts import CATCH_UP_MS_MAX, BrokerCall, Cut, CutReader
 from broker.archive.manifests.ancestry import Ancestry
 from broker.archive.manifests.draft import ManifestDraft
-from broker.archive.manifests.leader_uploads import SLOW_UPLOAD_DIVISOR, LeaderUploads
+from broker.archive.manifests.leader_uploads import LAG_LIMIT_TO_THROTTLED_TIME_RATIO, LeaderUploads
 from broker.archive.manifests.repacking import Repacker
 from broker.archive.manifests.sweeping import Sweeper
 from broker.archive.membership import DivergedHistory, ForeignArchive
@@ -91,7 +91,7 @@ class ClusterAccess:
     topic_defaults: Callable[[], Mapping[str, str]] = dict
 
 
-class _Triggers(NamedTuple):
+class _NextManifestTriggers(NamedTuple):
     """The facts in the metadata whose change begins the next manifest at once."""
 
     has_role: bool
@@ -139,7 +139,7 @@ class ArchiveCoordinator:
         self._settings = settings
         self._clock = clock
         self._rng = chance
-        self._cutter = CutReader(
+        self._cut_reader = CutReader(
             cluster.call, cluster.state, cluster.catch_up, self._archived_topics, self._is_backed_up
         )
         self._own_key: str | None = None
@@ -155,7 +155,7 @@ class ArchiveCoordinator:
         self._wakeup = asyncio.Event()
         self._uploads = LeaderUploads(cluster.call, settings)
         self._urgent_request_count = 0
-        self._last_triggers = _Triggers(has_role=False, restores=frozenset())
+        self._last_triggers = _NextManifestTriggers(has_role=False, restores=frozenset())
         view.subscribe(self._note_manifest)
 
     @property
@@ -168,7 +168,7 @@ class ArchiveCoordinator:
         )
 
     @property
-    def is_displaced(self) -> bool:
+    def is_displaced_by_cluster_copy(self) -> bool:
         """Whether a copy of this cluster has written a newer manifest on top of the manifest that
         this process published last.
         """
@@ -182,7 +182,7 @@ class ArchiveCoordinator:
     def note_metadata(self) -> None:
         """Begin the next manifest at once if this broker's role or the restores have changed."""
         restores = self._cluster.state().restores.values()
-        triggers = _Triggers(
+        triggers = _NextManifestTriggers(
             self.has_role,
             frozenset((restore.topic_id, restore.is_finished) for restore in restores),
         )
@@ -200,7 +200,9 @@ class ArchiveCoordinator:
             began_ms = self._clock.now_ms()
             if not self.has_role:
                 self._note_outcome(None, None)
-            elif await self._try_advance(is_routine=self._is_routine, repacks=not self.lag):
+            elif await self._try_advance(
+                is_routine=self._is_archiving_unhurried, repacks=not self.lag
+            ):
                 backoff.reset()
             else:
                 interval_ms = min(interval_ms, backoff.next_ms())
@@ -269,7 +271,7 @@ class ArchiveCoordinator:
     # ---- one manifest
 
     @property
-    def _is_routine(self) -> bool:
+    def _is_archiving_unhurried(self) -> bool:
         """Whether the archive keeps up, and no restore waits for the next manifest."""
         restores = self._cluster.state().restores.values()
         is_restoring = any(not restore.is_finished for restore in restores)
@@ -296,7 +298,7 @@ class ArchiveCoordinator:
             self.failing_since_ms = self._clock.now_ms()
             logger.info("the archive is behind: %s", obstacle or error)
         self.obstacle, self.error = obstacle, error
-        if self.is_displaced:
+        if self.is_displaced_by_cluster_copy:
             self.maintenance_due.set()
 
     async def advance(
@@ -362,7 +364,9 @@ class ArchiveCoordinator:
                 raise invalid_request("no topic is backed up, so there is nothing to restore")
             key = self._new_manifest_key(history_id, manifest, previous_key)
             await Work(partial(_mark_partial_topics, manifest, committed, cut))
-            if manifest.topics and (obstacle is None or self._is_partial_due(manifest, is_last)):
+            if manifest.topics and (
+                obstacle is None or self._is_partial_restore_point_due(manifest, is_last)
+            ):
                 manifest.points.add(
                     generation=manifest.generation,
                     timestamp_ms=cut.timestamp_ms,
@@ -378,7 +382,7 @@ class ArchiveCoordinator:
                 self._wakeup.set()
             return manifest
 
-    def _is_partial_due(self, manifest: Manifest, is_last: bool) -> bool:
+    def _is_partial_restore_point_due(self, manifest: Manifest, is_last: bool) -> bool:
         """Return whether the manifest should become a partial restore point.
 
         A partial point is due only after attempts have failed for a quarter of the lag limit, so
@@ -394,7 +398,9 @@ class ArchiveCoordinator:
         return is_last or (since_ms is not None and min(now_ms - since_ms, age_ms) >= pause_ms)
 
     async def _repack(self, committed: Manifest) -> Manifest:
-        ends_ms = self._clock.now_ms() + self._settings.lag_ms_max // SLOW_UPLOAD_DIVISOR
+        ends_ms = (
+            self._clock.now_ms() + self._settings.lag_ms_max // LAG_LIMIT_TO_THROTTLED_TIME_RATIO
+        )
         urgent_count_before = self._urgent_request_count
         return await self.repacker.repack(
             committed,
@@ -405,7 +411,7 @@ class ArchiveCoordinator:
         )
 
     async def take_cut(self) -> Cut:
-        return await self._cutter.take(self.timestamp_ms(), self._rng.getrandbits(63))
+        return await self._cut_reader.take(self.timestamp_ms(), self._rng.getrandbits(63))
 
     async def check_owner(self, *, is_routine: bool = False) -> bool:
         """Check that this cluster may write to the archive, and return whether its head is
@@ -484,7 +490,10 @@ class ArchiveCoordinator:
             packer.close()
 
     async def _commit(self, key: str, manifest: Manifest, *, is_hurried: bool = False) -> None:
-        manifest.cluster_id, manifest.timestamp_ms = layout.owner_of(key), self.timestamp_ms()
+        manifest.cluster_id, manifest.timestamp_ms = (
+            layout.cluster_id_of_key(key),
+            self.timestamp_ms(),
+        )
         if finalized_level(self._cluster.state()) >= Level.ARCHIVE_FORMAT_2:
             manifest.format = 2
         now_ms = self._clock.now_ms()

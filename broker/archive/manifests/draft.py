@@ -26,7 +26,7 @@ from ottla.core.clock import Clock, expiry_timestamp_ms, node_timestamp_ms
 from ottla.core.health.problems import named
 from ottla.core.levels import Level
 from storage.archive.manifests import read_location, read_message, read_page
-from storage.archive.packing import extent_below
+from storage.archive.packing import extent_truncated_at
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.config import LogConfig
 from storage.generated.archive_pb2 import Extent, Manifest, Partition, Topic
@@ -34,7 +34,7 @@ from storage.process.slicing import Work, paced
 
 logger = logging.getLogger(__name__)
 
-TRUNCATED_EPOCH: Final = -1
+COMPARED_EPOCH_AFTER_TRUNCATION: Final = -1
 """The `compared_leader_epoch` of an archived partition that was truncated to match its leader.
 
 Finding the common prefix can take several cuts. The value shows that a restore point already keeps
@@ -48,7 +48,7 @@ class PendingUpload(NamedTuple):
     name: str
     partition: Partition
     range: Range
-    whole_bytes: int
+    whole_log_upload_bytes: int
     """The size of the log in bytes if it is uploaded whole, and otherwise 0."""
 
 
@@ -242,14 +242,14 @@ class ManifestDraft:
             return
         lost_offset, is_kept = (
             partition.end_offset,
-            partition.compared_leader_epoch == TRUNCATED_EPOCH,
+            partition.compared_leader_epoch == COMPARED_EPOCH_AFTER_TRUNCATION,
         )
         await truncate_archived_at(self._store, partition, result.diverged_offset)
         open_producer_ids = {transaction.producer_id for transaction in partition.open_transactions}
         for opened in Partition.FromString(result.partition).open_transactions:
             if opened.producer_id not in open_producer_ids:  # its COMMIT marker is cut off
                 partition.open_transactions.append(opened)
-        partition.compared_leader_epoch, self.has_progressed = TRUNCATED_EPOCH, True
+        partition.compared_leader_epoch, self.has_progressed = COMPARED_EPOCH_AFTER_TRUNCATION, True
         partition.truncated_generation = self.manifest.generation
         logger.warning(
             "%s: its leader lacks the archived offsets %d to %d, which %s keeps",
@@ -322,7 +322,7 @@ async def truncate_archived_at(store: Store, partition: Partition, offset: int) 
     for extent in tail:
         if extent.base_offset < offset < extent.end_offset:
             data = await read_location(store, extent.location)
-            rest = await Work(partial(extent_below, extent, data, offset))
+            rest = await Work(partial(extent_truncated_at, extent, data, offset))
     planning.truncate(partition, tail, offset, rest)
 
 

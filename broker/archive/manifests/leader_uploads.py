@@ -21,8 +21,8 @@ from ottla.core.errors import ProtocolError
 
 UPLOAD_MS_MIN: Final = 5_000
 """Leaders upload for the interval between manifests, but at least this long."""
-SLOW_UPLOAD_DIVISOR: Final = 6
-"""A routine upload is throttled during its first `lag limit / SLOW_UPLOAD_DIVISOR` ms.
+LAG_LIMIT_TO_THROTTLED_TIME_RATIO: Final = 6
+"""A routine upload is throttled during its first `lag limit / LAG_LIMIT_TO_THROTTLED_TIME_RATIO` ms.
 
 The interval between manifests takes half of the lag limit, which leaves a third for the rest of the
 upload.
@@ -52,17 +52,21 @@ class LeaderUploads:
     ) -> None:
         """Return when each leader has responded or failed. A failure sets `draft.error`."""
         by_leader = _group_by_leader(wanted, cut)
-        slow_ms = self._settings.lag_ms_max // SLOW_UPLOAD_DIVISOR if is_routine else 0
+        slow_ms = (
+            self._settings.lag_ms_max // LAG_LIMIT_TO_THROTTLED_TIME_RATIO if is_routine else 0
+        )
         uploads = asyncio.gather(*(self._upload(draft, *item, slow_ms) for item in by_leader))
         slow = [leader_id for leader_id, _ in by_leader if slow_ms]
-        hurrying = [asyncio.create_task(self._forward_hurry(leader_id)) for leader_id in slow]
+        hurrying = [
+            asyncio.create_task(self._forward_stop_throttling(leader_id)) for leader_id in slow
+        ]
         try:
             await uploads
         finally:
             for task in hurrying:
                 task.cancel()
 
-    async def _forward_hurry(self, leader_id: int) -> None:
+    async def _forward_stop_throttling(self, leader_id: int) -> None:
         await self.hurry.wait()
         with contextlib.suppress(ProtocolError):
             await self._call(leader_id, pb.Request(hurry=True), CALL_MS_MAX)
@@ -77,7 +81,8 @@ class LeaderUploads:
             slow_ms=slow_ms,
         )
         whole_ms = (
-            sum(pending.whole_bytes for pending in uploads) // COMPACTED_UPLOAD_BYTES_PER_MS_MIN
+            sum(pending.whole_log_upload_bytes for pending in uploads)
+            // COMPACTED_UPLOAD_BYTES_PER_MS_MIN
         )
         timeout_ms = upload.duration_ms_max + UPLOAD_SLACK_MS + whole_ms
         try:

@@ -27,7 +27,7 @@ from storage.process.slicing import Work, paced
 
 POINTS_READ_MAX: Final = 100
 COMPARED_BYTES_MAX: Final = 1 << 30
-NAMES_MAX: Final = 100
+NAMES_SHOWN_MAX: Final = 100
 
 
 def describe_take_over(latest: Manifest) -> str:
@@ -72,13 +72,13 @@ async def describe_retirement(store: Store, own: Manifest, cluster_id: str) -> l
 
 
 def join_many_names(names: Sequence[str]) -> str:
-    """Join up to NAMES_MAX names.
+    """Join up to NAMES_SHOWN_MAX names.
 
     The limit is high because an operator who is about to delete data needs more than a few
     examples.
     """
-    more = len(names) - NAMES_MAX
-    return ", ".join(names[:NAMES_MAX]) + (f" and {more} more" if more > 0 else "")
+    more = len(names) - NAMES_SHOWN_MAX
+    return ", ".join(names[:NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
 async def _read_all_topics(store: Store, latest: Manifest) -> list[Topic]:

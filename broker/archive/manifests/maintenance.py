@@ -58,8 +58,8 @@ from storage.generated.archive_pb2 import Manifest, Retirement, Topic
 logger = logging.getLogger(__name__)
 
 TAKE_OVER_PAUSE_MS: Final = 5_000
-SILENCE_WAIT_MS_MAX: Final = 5_000
-UNUSED_PIN_MS: Final = 600_000
+RETIREMENT_SILENCE_WAIT_MS_MAX: Final = 5_000
+UNUSED_PIN_RETENTION_MS: Final = 600_000
 """How long an unused pin is kept.
 
 A restore writes its pins before it creates its topics, so a new pin looks unused at first.
@@ -127,7 +127,7 @@ class Maintenance:
         while True:
             await coordinator.maintenance_due.wait()
             coordinator.maintenance_due.clear()
-            is_displaced = coordinator.is_displaced
+            is_displaced = coordinator.is_displaced_by_cluster_copy
             try:
                 if is_displaced:
                     logger.error("a copy of this cluster has written to its archive")
@@ -162,7 +162,7 @@ class Maintenance:
             )
             state = self._cluster.state()
             planned = await retiring.plan_retirement(
-                self._store, state, own_manifest, cluster_id, self._age_ms
+                self._store, state, own_manifest, cluster_id, self._manifest_age_ms
             )
             if planned is not None and not is_trial:
                 await coordinator.advance(change=lambda m: m.deletions.retirements.append(planned))
@@ -172,12 +172,12 @@ class Maintenance:
         _, own_manifest = await self._coordinator.current()
         return await losses.describe_retirement(self._store, own_manifest, cluster_id)
 
-    def pin_wait_ms(self, cluster_id: str) -> int:
+    def ms_until_pins_deletable(self, cluster_id: str) -> int:
         """Return the ms until `prune` can delete the pins of the retired cluster, or 0."""
         now_ms = self._clock.now_ms()
         return max(self._pins_freeable_at_ms.get(cluster_id, now_ms) - now_ms, 0)
 
-    def _age_ms(self, latest: Manifest) -> int:
+    def _manifest_age_ms(self, latest: Manifest) -> int:
         """Return the age of a history's latest manifest.
 
         The age is at least the time since this process first read the manifest. A manifest with a
@@ -251,7 +251,7 @@ class Maintenance:
             await coordinator.advance(repacks=True)
         for _ in range(GRACE_GENERATIONS + 1):
             await coordinator.advance(is_hurried=is_hurried)
-        await self._sweep(await self._silent_retirements())
+        await self._sweep(await self._retirements_of_silent_clusters())
         pruned = PruneResult(
             self._pruned_total.objects - before.objects, self._pruned_total.size - before.size
         )
@@ -259,11 +259,11 @@ class Maintenance:
             raise ArchiveError(f"{pruned.objects} objects are deleted, but others stay: {error}")
         return pruned
 
-    async def _silent_retirements(self) -> list[Retirement]:
+    async def _retirements_of_silent_clusters(self) -> list[Retirement]:
         """Return the pending retirements whose clusters have written no manifest for long enough.
 
         This process measures the silence itself, and waits out a remainder of up to
-        SILENCE_WAIT_MS_MAX. The manifests' timestamps are not enough: with a wrong wall clock, a
+        RETIREMENT_SILENCE_WAIT_MS_MAX. The manifests' timestamps are not enough: with a wrong wall clock, a
         running cluster also seems silent.
         """
         silent, wait_ms, left_ms, self._pins_freeable_at_ms = [], 0, 0, {}
@@ -273,9 +273,10 @@ class Maintenance:
             # `left_ms` carries over to later retirements, because a cluster that was retired
             # earlier may read objects that only the pins of a later one protect.
             left_ms = max(
-                left_ms, retiring.silence_ms_min(latest) - self._head_unchanged_ms(latest)
+                left_ms,
+                retiring.silence_before_retirement_ms(latest) - self._head_unchanged_ms(latest),
             )
-            if left_ms > SILENCE_WAIT_MS_MAX:
+            if left_ms > RETIREMENT_SILENCE_WAIT_MS_MAX:
                 due_ms = self._clock.now_ms() + left_ms
                 self._pins_freeable_at_ms |= dict.fromkeys(retirement.cluster_ids, due_ms)
             else:
@@ -342,7 +343,7 @@ class Maintenance:
 
     async def _release_pins(self, manifest: Manifest, *, is_restoring: bool) -> None:
         """Delete the pins that this cluster has written, once it has not needed them for
-        UNUSED_PIN_MS.
+        UNUSED_PIN_RETENTION_MS.
         """
         own_ids, now_ms = (
             (manifest.cluster_id, *manifest.retired_cluster_ids),
@@ -357,7 +358,9 @@ class Maintenance:
             and not is_restoring
             and (pin.name.endswith(membership.SEEDING_PIN_SUFFIX) or not reads_others)
         }
-        if due := [key for key, ms in self._unused_pins.items() if now_ms - ms >= UNUSED_PIN_MS]:
+        if due := [
+            key for key, ms in self._unused_pins.items() if now_ms - ms >= UNUSED_PIN_RETENTION_MS
+        ]:
             with contextlib.suppress(ArchiveError):  # if locked, the status shows the pins
                 await self._store.delete(due)
 
@@ -398,7 +401,7 @@ class Maintenance:
                 if self._cluster.state().archive_head is not None:
                     raise
                 if await membership.is_history_id_used(self._store, cluster_id):
-                    self._check_level("a restore with the old cluster.id needs")
+                    self._check_metadata_version("a restore with the old cluster.id needs")
                     await self._begin_history(coordinator.new_history_id(), [])
                 else:
                     await membership.join(self._store, cluster_id, coordinator.timestamp_ms())
@@ -419,7 +422,7 @@ class Maintenance:
                 is_behind = isinstance(error, membership.DivergedHistory)
             else:
                 return []
-            self._check_level("'ottla backup take-over' needs")
+            self._check_metadata_version("'ottla backup take-over' needs")
             state, new_id = self._cluster.state(), coordinator.new_history_id()
             cut, sources = await coordinator.take_cut(), await find_sources(store, state)
             if (head := state.archive_head) is not None:
@@ -459,7 +462,7 @@ class Maintenance:
         await membership.join(self._store, new_id, self._coordinator.timestamp_ms())
         await self._coordinator.replace(new_id, Manifest(generation=generation, topics=topics))
 
-    def _check_level(self, subject: str) -> None:
+    def _check_metadata_version(self, subject: str) -> None:
         if (
             fault := level_fault(self._cluster.state(), Level.ARCHIVE_FORMAT_2, subject)
         ) is not None:

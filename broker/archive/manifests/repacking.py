@@ -97,7 +97,7 @@ class Repacker:
             for topic in manifest.topics:
                 for partition in topic.partitions:
                     for entry in partition.extents:
-                        if self._may_move(entry) and (not is_changed or has_time()):
+                        if self._is_repack_candidate(entry) and (not is_changed or has_time()):
                             start_offset = partition.start_offset
                             is_changed |= await self._repack_entry(
                                 entry, start_offset, records, pages
@@ -115,7 +115,7 @@ class Repacker:
             self._partly_deleted_keys, self._finished_pages = set(), set()
         return manifest
 
-    def _may_move(self, entry: Extent) -> bool:
+    def _is_repack_candidate(self, entry: Extent) -> bool:
         if entry.is_page:
             return _address_of(entry) not in self._finished_pages
         return entry.location.key in self._partly_deleted_keys

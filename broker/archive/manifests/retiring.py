@@ -52,7 +52,7 @@ async def plan_retirement(
         raise _invalid_request(f"the archive has no cluster '{shown(cluster_id)}'")
     generation = await newest_head_generation(store, cluster_id)
     _, latest = await latest_manifest(store, cluster_id) or ("", Manifest())
-    policy, silence_ms = _deletion_policy(latest), silence_ms_min(latest)
+    policy, silence_ms = _deletion_policy(latest), silence_before_retirement_ms(latest)
     if age_ms(latest) < silence_ms:
         raise _invalid_request(
             f"cluster {cluster_id} has just written to the archive; stop it for good, and try "
@@ -81,7 +81,7 @@ async def reason_still_in_use(
     if await newest_head_generation(store, cluster_id) != retirement.generation:
         return f"cluster {cluster_id} has written to the archive again"
     for restore in state.restores.values():
-        if not restore.is_finished and layout.owner_of(restore.manifest_key) == cluster_id:
+        if not restore.is_finished and layout.cluster_id_of_key(restore.manifest_key) == cluster_id:
             return f"a restore from cluster {cluster_id} is not finished"
     known_ids = (own.cluster_id, *retired_ids(own), *retirement.cluster_ids)
     for pin in await list_pins(store, [cluster_id]):
@@ -93,7 +93,7 @@ async def reason_still_in_use(
     return None
 
 
-def silence_ms_min(latest: Manifest) -> int:
+def silence_before_retirement_ms(latest: Manifest) -> int:
     """Return how long a cluster must write no manifest to count as gone."""
     return 2 * _deletion_policy(latest).lag_ms_max
 

@@ -31,7 +31,7 @@ from typing import Final, NamedTuple
 from broker.archive.manifests.extent_address import ExtentAddress
 from broker.archive.membership import list_pins
 from storage.archive import layout
-from storage.archive.layout import owner_of
+from storage.archive.layout import cluster_id_of_key
 from storage.archive.manifests import cluster_ids, read_message, read_page
 from storage.archive.store import DamagedObject, Store, StoreError
 from storage.generated.archive_pb2 import Extent, Manifest, Pin
@@ -54,7 +54,7 @@ class PruneResult(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Page:
+class _ExtentPageReferences:
     extent: Extent
     last_generation: int = 0
     keys: frozenset[str] | None = None
@@ -74,12 +74,12 @@ class _ObjectReferences:
 
     def __init__(self) -> None:
         self.objects: dict[str, int] = {}
-        self.pages: dict[ExtentAddress, _Page] = {}
+        self.pages: dict[ExtentAddress, _ExtentPageReferences] = {}
 
     def note(self, key: str, generation: int) -> None:
         self.objects[key] = max(generation, self.objects.get(key, 0))
 
-    def note_page(self, page: _Page) -> None:
+    def note_page(self, page: _ExtentPageReferences) -> None:
         for key in page.keys or ():
             self.note(key, page.last_generation)
 
@@ -92,7 +92,7 @@ class _ObjectReferences:
                 address = ExtentAddress(location.key, location.position)
                 if (page := self.pages.get(address)) is None:
                     # A copy, which does not keep the whole manifest in memory.
-                    page = self.pages[address] = _Page(Extent(location=location))
+                    page = self.pages[address] = _ExtentPageReferences(Extent(location=location))
                 page.last_generation = max(page.last_generation, generation)
 
 
@@ -161,28 +161,32 @@ class Sweeper:
                         await self._scan_new_manifests({target})
                         pinned.add(target)
                     except DamagedObject:
-                        lost_generation = max(lost_generation, _generation(target))
+                        lost_generation = max(lost_generation, _generation_of_key(target))
             required, needed = await self._find_needed_keys(manifest, pinned, recent)
         except DamagedObject as error:
             self.missing = [error.key]
             raise
-        self.owner_ids = {*map(owner_of, needed)}
+        self.owner_ids = {*map(cluster_id_of_key, needed)}
         for owner_id in sorted((retired | self.owner_ids) - {self.history_id}):
             listed |= {stored.key: stored.size async for stored in self._store.list(f"{owner_id}/")}
         absent = required - listed.keys()
         self.missing = sorted(
-            absent_key for absent_key in absent if self._first_generation(absent_key) < recent.stop
+            absent_key
+            for absent_key in absent
+            if self._first_referring_generation(absent_key) < recent.stop
         )
         young: list[str] = []
         # If a generation has two manifests, one may belong to a copy of the cluster. The copy needs
         # that manifest to begin its own history (takeover.py), so neither is deleted early.
         prefix = f"{self.history_id}/manifests/"
-        manifest_counts = Counter(_generation(name) for name in listed if name.startswith(prefix))
+        manifest_counts = Counter(
+            _generation_of_key(name) for name in listed if name.startswith(prefix)
+        )
 
         def classify(name: str) -> None:
-            generation, owner_id = layout.generation_of(name), owner_of(name)
+            generation, owner_id = layout.generation_of(name), cluster_id_of_key(name)
             is_data = name.startswith(f"{owner_id}/data/")
-            if is_data and self._first_generation(name) <= lost_generation:
+            if is_data and self._first_referring_generation(name) <= lost_generation:
                 return
             if owner_id in retired:
                 if generation is not None or name.startswith(layout.pins_prefix(owner_id)):
@@ -226,7 +230,7 @@ class Sweeper:
         """
         points = [*manifest.points, *manifest.deletions.expired_points]
         settled = manifest.deletions.settled_generation
-        kept_with_tiered = {key for key in pinned if owner_of(key) == self.history_id}
+        kept_with_tiered = {key for key in pinned if cluster_id_of_key(key) == self.history_id}
         kept_with_tiered |= {
             p.manifest_key for p in points if p.keeps_tiered or p.generation >= settled
         }
@@ -235,16 +239,16 @@ class Sweeper:
         self._scanned_manifest_keys = {
             key
             for key in self._scanned_manifest_keys
-            if key in kept or _generation(key) >= recent.stop
+            if key in kept or _generation_of_key(key) >= recent.stop
         }
         listed = {manifest.generation, *(point.generation for point in points)}
         backed_up = await self._filter_references(
-            self._backup_references, listed, {*recent, *map(_generation, kept)}
+            self._backup_references, listed, {*recent, *map(_generation_of_key, kept)}
         )
         tiered = await self._filter_references(
             self._tiered_references,
             {manifest.generation},
-            {*recent, *map(_generation, kept_with_tiered)},
+            {*recent, *map(_generation_of_key, kept_with_tiered)},
         )
         return _NeededKeys(backed_up.required | tiered.required, backed_up.kept | tiered.kept)
 
@@ -263,7 +267,7 @@ class Sweeper:
         """
 
         def is_named(generations: list[int], key: str, last_generation: int) -> bool:
-            at = bisect_left(generations, self._first_generation(key))
+            at = bisect_left(generations, self._first_referring_generation(key))
             return at == len(generations) or generations[at] <= last_generation
 
         is_required, is_kept = (
@@ -294,13 +298,13 @@ class Sweeper:
         await for_each(uses.objects, classify)
         return needed
 
-    def _first_generation(self, key: str) -> int:
+    def _first_referring_generation(self, key: str) -> int:
         """Return the first generation of this history that can refer to the object.
 
         The result is 0 for an object of another history, because any generation may refer to it.
         """
-        return _generation(key) if owner_of(key) == self.history_id else 0
+        return _generation_of_key(key) if cluster_id_of_key(key) == self.history_id else 0
 
 
-def _generation(key: str) -> int:
+def _generation_of_key(key: str) -> int:
     return layout.generation_of(key) or 0

@@ -45,13 +45,13 @@ from storage.manager.open_logs import PartitionKey
 
 
 @dataclass(slots=True)
-class Inheritance:
+class TakeoverPlan:
     topics: list[Topic] = field(default_factory=list)
     sentences: list[str] = field(default_factory=list)
     """Sentences about the records that the cluster loses or leaves behind."""
 
 
-class _Source(NamedTuple):
+class _SourceManifest(NamedTuple):
     manifest: Manifest
     tiered: dict[bytes, Topic]
     shared_generation: int
@@ -97,7 +97,7 @@ async def plan_inheritance(
     cut: Cut,
     own: Manifest,
     manifests: Mapping[str, Manifest],
-) -> Inheritance:
+) -> TakeoverPlan:
     """Decide which tiered records the new history inherits.
 
     `own` is the committed manifest, or is empty if that is unknown. Raises INVALID_REQUEST if the
@@ -107,7 +107,7 @@ async def plan_inheritance(
         _tiered_topics(own),
         [_build_source(state, own, *item) for item in manifests.items()],
     )
-    result, inventory, unknown, unproven = Inheritance(), MissingObjectFinder(store), [], []
+    result, inventory, unknown, unproven = TakeoverPlan(), MissingObjectFinder(store), [], []
     result.topics += [
         topic for topic in own_topics.values() if topic.topic_id in state.deleted_partitions
     ]
@@ -200,11 +200,13 @@ def _tiered_topics(manifest: Manifest) -> dict[bytes, Topic]:
     return {topic.topic_id: topic for topic in manifest.topics if topic.is_tiered}
 
 
-def _build_source(state: ClusterState, own: Manifest, key: str, manifest: Manifest) -> _Source:
+def _build_source(
+    state: ClusterState, own: Manifest, key: str, manifest: Manifest
+) -> _SourceManifest:
     head = state.archive_head
     shared = shared_generation(head.manifest_key, own, key, manifest) if head else 0
     continues_head = head is not None and shared == head.generation
-    return _Source(manifest, _tiered_topics(manifest), shared, continues_head)
+    return _SourceManifest(manifest, _tiered_topics(manifest), shared, continues_head)
 
 
 def _copy_partition(topic: Topic | None, index: int) -> Partition:
@@ -217,7 +219,7 @@ def _copy_partition(topic: Topic | None, index: int) -> Partition:
 async def _choose_partition_version(
     store: Store,
     inventory: MissingObjectFinder,
-    sources: Sequence[_Source],
+    sources: Sequence[_SourceManifest],
     partition_key: PartitionKey,
     local_start: int,
     *,
@@ -237,7 +239,10 @@ async def _choose_partition_version(
             candidate.end_offset if is_refilling else min(candidate.end_offset, local_start)
         )
         with contextlib.suppress(DamagedObject):
-            end_offset = min(wanted_end, await _proven_end(store, source, candidate, local_start))
+            end_offset = min(
+                wanted_end,
+                await _end_offset_before_history_split(store, source, candidate, local_start),
+            )
             if max(candidate.start_offset, end_offset) < wanted_end:
                 refused_end = max(refused_end, wanted_end)
             if candidate.start_offset < end_offset:
@@ -252,19 +257,23 @@ async def _choose_partition_version(
     return _ChosenVersion(best, refused_end)
 
 
-async def _proven_end(store: Store, source: _Source, candidate: Partition, local_start: int) -> int:
+async def _end_offset_before_history_split(
+    store: Store, source: _SourceManifest, candidate: Partition, local_start: int
+) -> int:
     """Return the offset below which the records of `candidate` were archived before the split."""
     if not source.shared_generation:
         return 0
     if source.shared_generation == source.manifest.generation:
         return candidate.end_offset
-    end_offset = await _shared_end(store, source, candidate.extents)
+    end_offset = await _last_shared_extent_end_offset(store, source, candidate.extents)
     if source.continues_head and candidate.truncated_generation <= source.shared_generation:
         return max(end_offset, local_start)  # a log deletes only archived records
     return end_offset
 
 
-async def _shared_end(store: Store, source: _Source, entries: Sequence[Extent]) -> int:
+async def _last_shared_extent_end_offset(
+    store: Store, source: _SourceManifest, entries: Sequence[Extent]
+) -> int:
     """Return the end offset of the last extent whose object is older than the split, or 0.
 
     That extent also proves the extents before it: records are replaced only from the end, and
@@ -272,12 +281,12 @@ async def _shared_end(store: Store, source: _Source, entries: Sequence[Extent]) 
     """
     for entry in reversed(entries):
         key = entry.location.key
-        is_adopted = layout.owner_of(key) != source.manifest.cluster_id
+        is_adopted = layout.cluster_id_of_key(key) != source.manifest.cluster_id
         if is_adopted or (layout.generation_of(key) or 0) <= source.shared_generation:
             return entry.end_offset
         if entry.is_page:
             with contextlib.suppress(DamagedObject):
                 page = await read_page(store, entry)
-                if end_offset := await _shared_end(store, source, page.extents):
+                if end_offset := await _last_shared_extent_end_offset(store, source, page.extents):
                     return end_offset
     return 0

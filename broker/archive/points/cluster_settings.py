@@ -52,8 +52,8 @@ T = TypeVar("T")
 TIMEOUT_MS: Final = 15_000
 COMMANDS_MAX: Final = 32
 """The most commands that are in flight at once. Each account needs its own command."""
-_BYTES_AS_TEXT: Final = "latin-1"
-_MAX_CONNECTIONS_PER_IP: Final = "max.connections.per.ip"
+_BYTE_PRESERVING_ENCODING: Final = "latin-1"
+_CONNECTIONS_PER_IP_SETTING: Final = "max.connections.per.ip"
 
 
 def snapshot(state: ClusterState) -> bytes:
@@ -71,11 +71,11 @@ def encode(records: Iterable[Record]) -> bytes:
     parts = [
         pb.Snapshot(records=[record_message(record)])
         .SerializeToString(deterministic=True)
-        .decode(_BYTES_AS_TEXT)
+        .decode(_BYTE_PRESERVING_ENCODING)
         for record in paced(records)
     ]
     version = pb.Snapshot(format_version=FORMAT_VERSION).SerializeToString()
-    return version + "".join(paced_sorted(parts)).encode(_BYTES_AS_TEXT)
+    return version + "".join(paced_sorted(parts)).encode(_BYTE_PRESERVING_ENCODING)
 
 
 def _settings_records(state: ClusterState) -> Iterator[Record]:
@@ -162,7 +162,9 @@ def missing_settings(
             new.replay(ScramCredentialChanged(user, mechanism, credential))
     for principal, account in paced(old.accounts.items()):
         own = state.accounts.get(principal)
-        if own is None and state.cut_off_key(principal) != state.cut_off_key(operator or ""):
+        if own is None and state.normalized_principal(principal) != state.normalized_principal(
+            operator or ""
+        ):
             new.replay(account)
         elif own is None or (own.groups, own.is_blocked) != (account.groups, account.is_blocked):
             notes.add("These users keep their groups and cut-offs in this cluster: {}.", principal)
@@ -177,10 +179,10 @@ def _fit_to_cluster(values: Mapping[str, str], broker_count: int, notes: Notes) 
     if int(fitted.get(MIN_INSYNC_REPLICAS, 1)) > max(broker_count, 1):
         fitted[MIN_INSYNC_REPLICAS] = str(broker_count)
         notes.add(f"The default of {MIN_INSYNC_REPLICAS} is lowered to {broker_count}.")
-    if fitted.get(_MAX_CONNECTIONS_PER_IP) == "0":
-        del fitted[_MAX_CONNECTIONS_PER_IP]
+    if fitted.get(_CONNECTIONS_PER_IP_SETTING) == "0":
+        del fitted[_CONNECTIONS_PER_IP_SETTING]
         notes.add(
-            f"{_MAX_CONNECTIONS_PER_IP}=0 is left out, since it could refuse your connections."
+            f"{_CONNECTIONS_PER_IP_SETTING}=0 is left out, since it could refuse your connections."
         )
     return fitted
 

@@ -37,7 +37,7 @@ class ThinningRule(NamedTuple):
     interval_ms: int
 
 
-THINNING: Final = (
+THINNING_RULES: Final = (
     ThinningRule(age_ms=DAY_MS, interval_ms=HOUR_MS),
     ThinningRule(age_ms=2 * HOUR_MS, interval_ms=30 * MINUTE_MS),
     ThinningRule(age_ms=15 * MINUTE_MS, interval_ms=5 * MINUTE_MS),
@@ -52,14 +52,14 @@ PRE_DELETION_POINTS_MAX: Final = 20
 
 This is the most such points that do.
 """
-DELAY_MS_MAX: Final = 1 << 60
+EXPIRY_DELAY_MS_MAX: Final = 1 << 60
 """The longest delay, chosen so that a time plus the delay fits into 64 bits."""
-AGE_STEP_MS_MAX: Final = 10 * MINUTE_MS
+EXTRA_AGING_PER_MANIFEST_MS_MAX: Final = 10 * MINUTE_MS
 """One manifest adds at most the lag limit plus this time to the ages."""
 
 
 def policy_of(settings: ArchiveSettings) -> Policy:
-    delay_ms = min(settings.delete_delay_ms, DELAY_MS_MAX)
+    delay_ms = min(settings.delete_delay_ms, EXPIRY_DELAY_MS_MAX)
     return Policy(
         lag_ms_max=settings.lag_ms_max,
         retention_ms=settings.backup_retention_ms,
@@ -84,7 +84,7 @@ def advance_expiry(
     `is_hurried` ends all delays. `is_damaged` means that objects are missing. Old points may then
     be the only intact ones, so they do not expire.
     """
-    elapsed_ms = min(elapsed_ms, wanted.lag_ms_max + AGE_STEP_MS_MAX)
+    elapsed_ms = min(elapsed_ms, wanted.lag_ms_max + EXTRA_AGING_PER_MANIFEST_MS_MAX)
     before_ms, deletions = manifest.expiry_timestamp_ms, manifest.deletions
     now_ms = before_ms + elapsed_ms if before_ms else manifest.timestamp_ms
     manifest.expiry_timestamp_ms = now_ms
@@ -149,9 +149,9 @@ def _thin_points(points: Sequence[RestorePoint], now_ms: int) -> list[RestorePoi
     last_ms: dict[bool, int] = {}
     for number, point in enumerate(points, 1):
         at_ms, is_partial = point.created_ms, bool(point.lacks)
-        step_ms = next((step for age_ms, step in THINNING if now_ms - at_ms > age_ms), 0)
+        step_ms = next((step for age_ms, step in THINNING_RULES if now_ms - at_ms > age_ms), 0)
         if len(points) - number >= POINTS_MAX:
-            step_ms = step_ms or THINNING[-1].interval_ms
+            step_ms = step_ms or THINNING_RULES[-1].interval_ms
         if not step_ms or at_ms // step_ms != last_ms.get(is_partial, -1) // step_ms:
             last_ms[is_partial] = at_ms
             kept.append(point)

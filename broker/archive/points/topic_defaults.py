@@ -22,8 +22,8 @@ from ottla.core.configs.topic_configs import (
 from storage.generated.archive_pb2 import Topic
 
 _POLICY: Final = "cleanup.policy"
-_MIN_ISR: Final = "min.insync.replicas"
-_RETENTION: Final = ("retention.ms", "retention.bytes")
+_MIN_ISR_SETTING: Final = "min.insync.replicas"
+_RETENTION_SETTINGS: Final = ("retention.ms", "retention.bytes")
 _KEEP_OLD_DEFAULT_SETTINGS: Final = frozenset(
     name
     for name, setting in TOPIC_SETTINGS.items()
@@ -54,13 +54,17 @@ def restored_topic_settings(
     old = {**old, _POLICY: ",".join(policies)}
     deletes = "delete" in split_list(configs.get(_POLICY, old[_POLICY]))
     for key in sorted(BUILT_IN_DEFAULTS.keys() - configs.keys()):
-        value = old.get(key, "-1" if deletes and key in _RETENTION else new[key])
+        value = old.get(key, "-1" if deletes and key in _RETENTION_SETTINGS else new[key])
         if sorted(split_list(value)) == sorted(split_list(new[key])):
             continue
         is_kept = key in _KEEP_OLD_DEFAULT_SETTINGS or (
-            key == _MIN_ISR and has_all_replicas and int(value) > int(new[key])
+            key == _MIN_ISR_SETTING and has_all_replicas and int(value) > int(new[key])
         )
-        if key in _RETENTION and is_tiered(configs) and topic_configs_fault(configs | {key: value}):
+        if (
+            key in _RETENTION_SETTINGS
+            and is_tiered(configs)
+            and topic_configs_fault(configs | {key: value})
+        ):
             configs.pop(f"local.{key}", None)  # a local retention above the total one has no effect
         if not is_kept or topic_configs_fault(configs | {key: value}):
             notes.add(f"{key} was {value}, and is {new[key]} by the default here: {{}}.", name)

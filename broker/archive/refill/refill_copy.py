@@ -52,7 +52,7 @@ def epochs_of(archived: ArchivedPartition) -> LeaderEpochCache:
     return LeaderEpochCache((entry.leader_epoch, entry.start_offset) for entry in archived.epochs)
 
 
-def tail_offset(archived: ArchivedPartition, is_own: Callable[[Extent], bool]) -> int:
+def tiered_copy_start_offset(archived: ArchivedPartition, is_own: Callable[[Extent], bool]) -> int:
     """Return the offset at which the local log of a tiered partition begins.
 
     The refill copies about the last TAIL_BYTES, but only from extents that `is_own` accepts. The
@@ -187,13 +187,13 @@ class RefillCopy:
             if len(pieces[-1]) >= APPEND_BYTES:
                 pieces.append(bytearray())
             if not log.config.compacts:
-                pieces[-1] += self._empty_batches(offset, run.base_offset)
+                pieces[-1] += self._build_gap_batches(offset, run.base_offset)
             pieces[-1] += memoryview(data)[run.position : run.end_position]
             offset = run.end_offset
-        pieces[-1] += self._empty_batches(offset, end_offset)
+        pieces[-1] += self._build_gap_batches(offset, end_offset)
         return pieces
 
-    def _empty_batches(self, offset: int, end_offset: int) -> bytes:
+    def _build_gap_batches(self, offset: int, end_offset: int) -> bytes:
         batches = b""
         while offset < end_offset:
             later = (start for _, start in self._epochs.entries if start > offset)

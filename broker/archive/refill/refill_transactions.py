@@ -105,7 +105,7 @@ async def abort_orphaned_transactions(
         topic=replica.topic,
         index=replica.index,
         producer_ids=opened,
-        timestamp_ms=node_timestamp_ms(log.clock, _uploaded_ms(manifest, archived)),
+        timestamp_ms=node_timestamp_ms(log.clock, _last_upload_timestamp_ms(manifest, archived)),
     )
     for producer_id in sorted(
         opened.keys() - await _query_unfinished_producers(question, state, call)
@@ -132,7 +132,7 @@ async def abort_orphaned_transactions(
         )
 
 
-def _uploaded_ms(manifest: Manifest, archived: ArchivedPartition) -> int:
+def _last_upload_timestamp_ms(manifest: Manifest, archived: ArchivedPartition) -> int:
     """Return a timestamp such that a transaction that began later has no record in `archived`."""
     last = max(
         (layout.generation_of(e.location.key) or 0 for e in archived.extents[-1:]), default=0

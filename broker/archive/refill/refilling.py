@@ -6,8 +6,8 @@ archived records. If that copy is out of date, the replica may wait for the curr
 wait depends on the replica's state before the election:
 
     in sync or eligible                      not at all
-    the same, but its process has crashed    for the first attempt, at most CRASH_WAIT_MS
-    its machine has lost power               `POWER_LOSS_WAIT_MS`
+    the same, but its process has crashed    for the first attempt, at most MANIFEST_WAIT_AFTER_CRASH_MS
+    its machine has lost power               `MANIFEST_WAIT_AFTER_POWER_LOSS_MS`
     stale, on a new disk, or half refilled   until the store responds
 
 If the current manifest is lost, `ottla backup take-over` or `repair` writes a new one, which ends
@@ -33,7 +33,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.archive.cuts import TRANSACTION_TOPIC
 from broker.archive.membership import MembershipError
-from broker.archive.refill.refill_copy import RefillCopy, epochs_of, tail_offset
+from broker.archive.refill.refill_copy import RefillCopy, epochs_of, tiered_copy_start_offset
 from broker.archive.refill.refill_transactions import abort_orphaned_transactions
 from broker.archive.remedies import ABANDON_OBJECTS_STEPS
 from broker.archive.selection import wants_backup
@@ -59,13 +59,13 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-CRASH_WAIT_MS: Final = 2_000
-POWER_LOSS_WAIT_MS: Final = 30_000
+MANIFEST_WAIT_AFTER_CRASH_MS: Final = 2_000
+MANIFEST_WAIT_AFTER_POWER_LOSS_MS: Final = 30_000
 LOST_OBJECT_WAIT_MS: Final = 60_000
 """An operator has this long to put a lost object back. The log then continues with a gap."""
 LOST_OBJECT_WAITS_MAX: Final = 5
 """A refill waits for this many lost objects, and skips further ones at once."""
-COPIES_MAX: Final = 4
+CONCURRENT_REFILLS_MAX: Final = 4
 """The most copies that run at once for users' topics.
 
 Internal topics have a separate limit of the same size. Each copy keeps one downloaded range of
@@ -110,7 +110,9 @@ class Refills:
         self._call = call
         self._resume = resume
         self._refills: dict[Partition, _Refill] = {}
-        self._slots = {internal: asyncio.Semaphore(COPIES_MAX) for internal in (True, False)}
+        self._slots = {
+            internal: asyncio.Semaphore(CONCURRENT_REFILLS_MAX) for internal in (True, False)
+        }
         self._refill_added = asyncio.Event()
 
     async def run(self) -> None:
@@ -147,7 +149,7 @@ class Refills:
         wait_ms = refill.wait_ms if refill else self._manifest_wait_ms(replica, log, info)
         may_truncate = not (replica.is_unmatched or log.facts.is_refilling)
         refill = _Refill(info.leader_epoch, self._clock.now_ms(), wait_ms, may_truncate)
-        if log.facts.is_refilling or self._shared_offset(replica, refill) is not None:
+        if log.facts.is_refilling or self._archive_continuation_offset(replica, refill) is not None:
             refill.wait_ms = NEVER
         elif not self._awaits_manifest(refill):
             return False
@@ -167,7 +169,7 @@ class Refills:
         refill = _Refill(replica.leader_epoch, self._clock.now_ms(), NEVER, may_truncate=False)
         if replica.refilled_epoch == replica.leader_epoch:
             return False
-        if self._shared_offset(replica, refill) is None:
+        if self._archive_continuation_offset(replica, refill) is None:
             return False
         replica.suspend()
         self._begin(replica, refill)
@@ -222,14 +224,18 @@ class Refills:
             return NEVER  # also if this broker has missed the change that made it stale
         if node_id in (*previous.isr, *previous.elr):
             has_crashed = log.directory.stop_state is StopState.PROCESS_CRASH
-            return CRASH_WAIT_MS if has_crashed and self._view.manifest is None else 0
+            return (
+                MANIFEST_WAIT_AFTER_CRASH_MS if has_crashed and self._view.manifest is None else 0
+            )
         # With no ISR or ELR member left, the replica with the longest log is elected, even if it is
         # not in `last_known_elr`.
         has_its_disk = bool(previous.last_known_elr) and not replica.is_unmatched
-        return POWER_LOSS_WAIT_MS if has_its_disk else NEVER
+        return MANIFEST_WAIT_AFTER_POWER_LOSS_MS if has_its_disk else NEVER
 
     def _awaits_manifest(self, refill: _Refill) -> bool:
-        if self._view.is_current or (self._view.error and refill.wait_ms <= CRASH_WAIT_MS):
+        if self._view.is_current or (
+            self._view.error and refill.wait_ms <= MANIFEST_WAIT_AFTER_CRASH_MS
+        ):
             return False
         if self._view.error and self._view.refusal and refill.wait_ms != NEVER:
             return False  # the metadata is rolled back too, and its manifest is gone
@@ -239,7 +245,7 @@ class Refills:
         floors = self._metadata.state.archive_floors
         return max(archived.start_offset, floors.get((log.topic_id, log.partition), 0))
 
-    def _shared_offset(self, replica: Partition, refill: _Refill) -> int | None:
+    def _archive_continuation_offset(self, replica: Partition, refill: _Refill) -> int | None:
         """Return the offset from which the archive continues the log, judged by their leader
         epochs.
 
@@ -313,7 +319,7 @@ class Refills:
         log, store, manifest = replica.usable_log, self._view.store, self._view.manifest
         if manifest is None or (archived := self._tier.archived(log, False)) is None:
             return
-        if (offset := self._shared_offset(replica, refill)) is not None:
+        if (offset := self._archive_continuation_offset(replica, refill)) is not None:
             refill.wait_ms, replica.refilled_epoch = NEVER, refill.leader_epoch
             log.facts.note_refilling(True)
             first_offset = self._start_offset(log, archived)
@@ -322,7 +328,7 @@ class Refills:
                 # producer ids may belong to other producers in this cluster.
                 is_restored = log.topic_id in self._metadata.state.restores
                 own_prefix = () if is_restored else f"{manifest.cluster_id}/"
-                tail = tail_offset(
+                tail = tiered_copy_start_offset(
                     archived, lambda extent: extent.location.key.startswith(own_prefix)
                 )
                 first_offset = max(first_offset, tail)
@@ -332,7 +338,9 @@ class Refills:
                 )
                 if differing_offset is not None and differing_offset < offset:
                     return
-                copy = RefillCopy(store, replica, archived, partial(self._on_lost, refill))
+                copy = RefillCopy(
+                    store, replica, archived, partial(self._on_damaged_object, refill)
+                )
                 await copy.run(offset, first_offset)
             replica.run(replica.machine.on_leader_state(log.log_end_offset, log.log_end_offset))
             logger.warning(
@@ -350,7 +358,7 @@ class Refills:
                 replica, manifest, archived, lambda: self._metadata.state, self._call
             )
 
-    async def _on_lost(self, refill: _Refill, error: DamagedObject) -> None:
+    async def _on_damaged_object(self, refill: _Refill, error: DamagedObject) -> None:
         since_ms = refill.lost_since_ms.pop(error.key, self._clock.now_ms())
         # Raises if the folder is not mounted.
         await self._view.store.get(self._view.key or "", 0, 1)

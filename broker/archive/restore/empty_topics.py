@@ -18,7 +18,7 @@ from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
 
 TIMEOUT_MS: Final = 15_000
-_MAX_MESSAGE_BYTES: Final = "max.message.bytes"
+_MAX_MESSAGE_BYTES_SETTING: Final = "max.message.bytes"
 
 
 async def remove_empty(
@@ -34,13 +34,15 @@ async def remove_empty(
 
     async def set_limit(name: str, value: str | None) -> None:
         operation = ConfigOperation.DELETE if value is None else ConfigOperation.SET
-        change = ConfigChange(_MAX_MESSAGE_BYTES, operation, value)
+        change = ConfigChange(_MAX_MESSAGE_BYTES_SETTING, operation, value)
         await controller.configs.alter(TOPIC, name, [change], timeout_ms=TIMEOUT_MS)
 
     limits: dict[str, str | None] = {}
     try:
         for topic in topics:
-            limits[topic.name] = state.configs.get((TOPIC, topic.name), {}).get(_MAX_MESSAGE_BYTES)
+            limits[topic.name] = state.configs.get((TOPIC, topic.name), {}).get(
+                _MAX_MESSAGE_BYTES_SETTING
+            )
             await set_limit(topic.name, "0")
         await check_empty()
         for topic in topics:

@@ -34,7 +34,7 @@ from storage.generated.archive_pb2 import Manifest
 
 logger = logging.getLogger(__name__)
 
-RESERVE_ALL_MS_MAX: Final = 30_000
+RESERVE_ALL_AFTER_START_MS: Final = 30_000
 """For this long after its start, a broker that cannot read the archive treats all topic names and
 producer ids as reserved.
 """
@@ -60,7 +60,7 @@ class Reservations:
         self._metadata = metadata
         self._controller = controller
         self._clock = clock
-        self._reserve_all_until_ms = clock.now_ms() + RESERVE_ALL_MS_MAX
+        self._reserve_all_until_ms = clock.now_ms() + RESERVE_ALL_AFTER_START_MS
         self._joined_ms: int | None = None
         self._archive_read = asyncio.Event()
         self._names: set[str] = set()
@@ -69,7 +69,7 @@ class Reservations:
         metadata.subscribe(self._on_metadata)
 
     @property
-    def is_drill(self) -> bool:
+    def is_restore_drill(self) -> bool:
         """Whether this cluster is a restore *drill*: it has restored another cluster's topics, but
         has written no backup itself.
         """

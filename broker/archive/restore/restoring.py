@@ -84,7 +84,7 @@ from storage.process.slicing import Work, paced
 logger = logging.getLogger(__name__)
 
 CATCH_UP_MS: Final = 10_000
-CALL_SECONDS_MAX: Final = 5.0
+QUERY_TIMEOUT_SECONDS: Final = 5.0
 FINISH_PAUSE_MS: Final = (50, 1_000)
 """The first and the longest pause between two checks whether the replicas are built."""
 
@@ -482,7 +482,7 @@ class Restorer:
     async def _query_broker(self, broker_id: int, question: RestoringQuestion) -> Restoring:
         request = Request(restoring=question).SerializeToString()
         try:
-            async with asyncio.timeout(CALL_SECONDS_MAX):
+            async with asyncio.timeout(QUERY_TIMEOUT_SECONDS):
                 if broker_id == self._node_id:
                     return Restoring.FromString(await self.serve(question))
                 return Restoring.FromString(await self._links.call(broker_id, request))

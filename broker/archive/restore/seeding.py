@@ -32,7 +32,7 @@ from ottla.core.health.steps import Action, manual_step
 from ottla.core.identifiers import Uuid
 from ottla.record.build import build_batch
 from storage.archive.manifests import read_location, read_message, read_page
-from storage.archive.seeding import Seed
+from storage.archive.seeding import SeededLogBuilder
 from storage.archive.store import ArchiveError, DamagedObject, Store, StoreError
 from storage.config import LogConfig
 from storage.generated.archive_pb2 import Manifest, Partition, Topic
@@ -64,7 +64,7 @@ class ReplicaProgress:
     downloaded_bytes: int = 0
     total_bytes: int = 0
     error: str | None = None
-    stalled_bytes: int = 0
+    downloaded_bytes_at_error: int = 0
     """How many bytes were downloaded when `error` occurred."""
 
 
@@ -114,10 +114,10 @@ class RestoredLogBuilder:
     async def run(self) -> None:
         """Start a task for each replica that needs its log, until cancelled."""
         async with asyncio.TaskGroup() as group:
-            self._replica_logs.on_unseeded = partial(self._on_unseeded, group)
+            self._replica_logs.on_unseeded = partial(self._on_replica_needs_log, group)
             try:
                 for key in [*self._replica_logs.unseeded]:
-                    self._on_unseeded(group, key)
+                    self._on_replica_needs_log(group, key)
                 await asyncio.Event().wait()
             finally:
                 self._replica_logs.on_unseeded = lambda _: None
@@ -143,7 +143,7 @@ class RestoredLogBuilder:
                 ),
             )
 
-    def _on_unseeded(self, group: asyncio.TaskGroup, key: PartitionKey) -> None:
+    def _on_replica_needs_log(self, group: asyncio.TaskGroup, key: PartitionKey) -> None:
         topic_id, index = key
         if (task := self._tasks.pop(key, None)) is not None:
             task.cancel()
@@ -163,7 +163,7 @@ class RestoredLogBuilder:
             restore := self._metadata.state.restores.get(topic.topic_id)
         ) and not restore.is_finished:
             try:
-                is_built = await self._build(topic, index, restore, progress)
+                is_built = await self._build_replica_log(topic, index, restore, progress)
                 break
             except (ArchiveError, OSError, ProtocolError) as error:
                 self._note_error(progress, error)
@@ -174,7 +174,7 @@ class RestoredLogBuilder:
             self._sources.clear()
         self._replica_logs.on_seeded(key, is_empty=not is_built)
 
-    async def _build(
+    async def _build_replica_log(
         self, topic: TopicMetadata, index: int, restore: Restore, progress: ReplicaProgress
     ) -> bool:
         """Build the replica's log. Return False if the partition never had a record, and so needs
@@ -196,16 +196,16 @@ class RestoredLogBuilder:
         )
         config = self._log_config(topic)
 
-        def finish(seed: Seed) -> None:
+        def finish(seed: SeededLogBuilder) -> None:
             seed.extend_to(partition.end_offset)
             seed.abort_open_transactions(archived, source.leader_epoch_max, manifest.timestamp_ms)
             if topic.name == OFFSETS_TOPIC:
                 mark = build_batch([(RESTORE_MARK_KEY, b"", (), manifest.timestamp_ms)])
-                seed.append_new(mark, source.leader_epoch_max)
+                seed.append_unarchived_batch(mark, source.leader_epoch_max)
             seed.install()
 
         async with self._slots[is_download and not topic.internal]:
-            seed = Seed(self._logs, self._clock, topic.name, index, topic.topic_id)
+            seed = SeededLogBuilder(self._logs, self._clock, topic.name, index, topic.topic_id)
             try:
                 await _run_in_thread(
                     partial(seed.begin, config, start_offset, progress.total_bytes)
@@ -219,7 +219,9 @@ class RestoredLogBuilder:
             logger.info("%s: restored %d bytes", progress.name, progress.total_bytes)
         return True
 
-    async def _download(self, seed: Seed, partition: Partition, progress: ReplicaProgress) -> None:
+    async def _download(
+        self, seed: SeededLogBuilder, partition: Partition, progress: ReplicaProgress
+    ) -> None:
         for entry in partition.extents:
             extents = [entry]
             if entry.is_page:
@@ -235,7 +237,7 @@ class RestoredLogBuilder:
                 if extent.aborted:
                     await _run_in_thread(partial(seed.append_lost_abort_markers, extent))
                 progress.downloaded_bytes += extent.records_bytes
-                if progress.downloaded_bytes > progress.stalled_bytes:
+                if progress.downloaded_bytes > progress.downloaded_bytes_at_error:
                     progress.error = None
 
     async def _read_source_topic(self, restore: Restore) -> _SourceTopic:
@@ -271,7 +273,7 @@ class RestoredLogBuilder:
         text = (error.message if isinstance(error, ProtocolError) else None) or str(error)
         if progress.error is None:
             logger.error("cannot restore %s: %s", progress.name, text)
-        progress.error, progress.stalled_bytes = text, progress.downloaded_bytes
+        progress.error, progress.downloaded_bytes_at_error = text, progress.downloaded_bytes
         self._replica_logs.note_stalled(progress.key)
 
 

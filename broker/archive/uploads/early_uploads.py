@@ -47,7 +47,7 @@ UPLOAD_MS_MAX: Final = 2_000
 """The longest duration of an early upload, without its pauses. It is short because a request of the
 coordinator must wait until the early upload ends.
 """
-SLOW_UPLOAD_DIVISOR: Final = 3
+ARRIVAL_TO_UPLOAD_TIME_RATIO: Final = 3
 """An early upload is spread over the time in which its batches arrived, divided by this number."""
 
 
@@ -210,7 +210,7 @@ class EarlyUploads:
             return
         before_ms, self._began_ms = self._began_ms, self._clock.now_ms()
         arrival_ms = min(self._began_ms - before_ms, self._lag_ms_max // 2)
-        upload.slow_ms = self._slow_ms = arrival_ms // SLOW_UPLOAD_DIVISOR
+        upload.slow_ms = self._slow_ms = arrival_ms // ARRIVAL_TO_UPLOAD_TIME_RATIO
         upload.duration_ms_max = upload.slow_ms + UPLOAD_MS_MAX
         response = await self._uploader.upload(upload, is_early=True)
         for start, result in zip(starts, response.results, strict=False):

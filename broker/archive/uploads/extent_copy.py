@@ -17,7 +17,7 @@ from crc32c import crc32c
 from ottla.core.clock import Clock
 from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, pause, wait
 from storage.segments.checking import SliceCheck
-from storage.segments.slices import LogSlice, ReadIntoSlice
+from storage.segments.slices import BufferFillingSlice, LogSlice
 from storage.vfs import read_cached_into
 
 if TYPE_CHECKING:
@@ -131,7 +131,7 @@ class ExtentCopy:
             if count := read_cached_into(log_slice.file, rest[:size], log_slice.position + start):
                 return count
         try:
-            wait(self._read_in_thread(ReadIntoSlice(log_slice, rest, start)))
+            wait(self._read_in_thread(BufferFillingSlice(log_slice, rest, start)))
         except OSError:
             wait(self._read_in_thread(log_slice))  # reports a short file or a bad sector as damage
             raise

@@ -32,7 +32,7 @@ MERGED_EXTENTS_MIN: Final = 8
 """When a partition ends with this many small extents, they are uploaded again as one extent."""
 REWRITE_SLACK_BYTES: Final = 1024 * 1024
 
-_END_OFFSET: Final = attrgetter("end_offset")
+_get_end_offset: Final = attrgetter("end_offset")
 
 
 def next_manifest(manifest: Manifest) -> Manifest:
@@ -52,7 +52,7 @@ def raise_start_offset(partition: Partition, offset: int) -> None:
     if offset <= partition.start_offset:
         return
     partition.start_offset = offset
-    del partition.extents[: bisect_right(partition.extents, offset, key=_END_OFFSET)]
+    del partition.extents[: bisect_right(partition.extents, offset, key=_get_end_offset)]
     if not partition.extents:
         if offset > partition.end_offset:  # the transactions' markers may be skipped
             del partition.open_transactions[:]
@@ -131,7 +131,7 @@ def _is_rewrite_due(partition: Partition, position: LeaderOffsets, timestamp_ms:
     """
     if not partition.extents:
         return position.high_watermark > partition.end_offset
-    if partition.start_offset < position.start_offset and position.unproven_count:
+    if partition.start_offset < position.start_offset and position.unexplained_missing_offset_count:
         return False  # the archive has records that the leader has lost
     size = sum(extent.records_bytes for extent in partition.extents)
     if timestamp_ms - partition.rewritten_timestamp_ms > DAY_MS:
@@ -188,10 +188,10 @@ def add_uploaded(
         partition.CopyFrom(uploaded)
         partition.rewritten_timestamp_ms = timestamp_ms
         return
-    kept = bisect_right(partition.extents, uploaded.start_offset, key=_END_OFFSET)
+    kept = bisect_right(partition.extents, uploaded.start_offset, key=_get_end_offset)
     for replaced in partition.extents[kept:]:
         for aborted in replaced.aborted:
-            at = bisect_right(uploaded.extents, aborted.last_offset, key=_END_OFFSET)
+            at = bisect_right(uploaded.extents, aborted.last_offset, key=_get_end_offset)
             uploaded.extents[at].aborted.append(aborted)
     for extent in uploaded.extents:
         extent.aborted.sort(key=attrgetter("last_offset"))
@@ -230,7 +230,7 @@ def truncate(
                 producer_epoch=epochs.get(producer_id, 0),
                 first_offset=first_offset,
             )
-    del partition.extents[bisect_right(partition.extents, offset, key=_END_OFFSET) :]
+    del partition.extents[bisect_right(partition.extents, offset, key=_get_end_offset) :]
     partition.extents.extend(extent for extent in tail if extent.end_offset <= offset)
     if rest is not None:
         partition.extents.append(rest)

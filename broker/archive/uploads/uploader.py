@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable, Hashable
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
-from broker.archive.cuts import REFILLING
+from broker.archive.cuts import REFILLING_HIGH_WATERMARK
 from broker.archive.uploads.continuity import first_difference
 from broker.archive.uploads.extent_copy import ExtentCopy, UploadThrottle
 from broker.generated import archiving_pb2 as pb
@@ -60,14 +60,14 @@ class Replicas(Protocol):
     def partition_by_id(self, topic_id: Uuid, index: int) -> Partition: ...
 
 
-class CommitHolder(Protocol):
+class TransactionCommitHold(Protocol):
     """The part of the transaction coordinator's `CommitHold` that the uploader uses."""
 
     async def hold(self, token: Hashable) -> dict[int, int]: ...
     def release(self, token: Hashable) -> dict[int, int]: ...
 
 
-class _Packers(NamedTuple):
+class _PackersByExtentSize(NamedTuple):
     """The packers for extents below SMALL_EXTENT_BYTES, and for the other extents."""
 
     small: Packer
@@ -86,7 +86,7 @@ class Uploader:
         self,
         store: Store,
         replicas: Replicas,
-        commits: CommitHolder,
+        commits: TransactionCommitHold,
         reader: SliceReader,
         clock: Clock,
         new_key: Callable[[int], str],
@@ -140,7 +140,10 @@ class Uploader:
                     partition = self._replicas.partition_by_id(topic.topic_id, index)
                     log = partition.usable_log
                     if log.facts.is_refilling and partition.leader_epoch == leader_epoch:
-                        high_watermark, start_offset = REFILLING, log.log_start_offset
+                        high_watermark, start_offset = (
+                            REFILLING_HIGH_WATERMARK,
+                            log.log_start_offset,
+                        )
                     partition.serving.check_leader(leader_epoch)
                     if _is_high_watermark_current(partition):
                         high_watermark = partition.high_watermark
@@ -173,7 +176,7 @@ class Uploader:
             Packer(self._store, new_key),
             Packer(self._store, new_key, self._spare_buffers),
         )
-        packers = _Packers(small=large if is_early else small, large=large)
+        packers = _PackersByExtentSize(small=large if is_early else small, large=large)
         response, topic_id = pb.Uploaded(), b""
         try:
             await self._check_store()
@@ -210,7 +213,7 @@ class Uploader:
         return size
 
     async def _try_upload_range(
-        self, wanted: pb.Range, packers: _Packers, ends_ms: int
+        self, wanted: pb.Range, packers: _PackersByExtentSize, ends_ms: int
     ) -> pb.RangeResult:
         try:
             partition = self._leader_partition(wanted.topic_id, wanted.index, wanted.leader_epoch)
@@ -235,7 +238,7 @@ class Uploader:
         partition: Partition,
         log: Log,
         wanted: pb.Range,
-        packers: _Packers,
+        packers: _PackersByExtentSize,
         ends_ms: int,
     ) -> pb.RangeResult:
         try:
@@ -265,7 +268,7 @@ class Uploader:
         return pb.RangeResult(partition=uploaded.SerializeToString())
 
     async def _upload_range(
-        self, log: Log, wanted: pb.Range, packers: _Packers, ends_ms: int
+        self, log: Log, wanted: pb.Range, packers: _PackersByExtentSize, ends_ms: int
     ) -> ArchivedPartition:
         began_ms, segments = self._clock.now_ms(), [*log.segments] if wanted.is_whole else []
         offset = wanted.from_offset if _may_upload_again(log, wanted) else wanted.archived_offset

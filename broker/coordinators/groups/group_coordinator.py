@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from broker.control.metadata_cache import MetadataDelta
 from broker.coordinators.groups.kind import KindRequest, ResultT, TopicsView
 from broker.coordinators.groups.machine import GroupMachine
-from broker.coordinators.groups.records import KEYS_WITH_HISTORY
+from broker.coordinators.groups.records import KEY_PREFIXES_KEEPING_OLD_VALUES
 from broker.coordinators.groups.refusals import Decide, with_leadership_proof
 from broker.coordinators.groups.requests import (
     CommitRequest,
@@ -40,7 +40,7 @@ from broker.coordinators.groups.requests import (
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record, all_fit_in_record
 from broker.coordinators.runtime.internal_topic import TOPIC, InternalTopic, TopicCreator
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
 from broker.coordinators.runtime.responses import failed_future
 from broker.coordinators.runtime.router import Router
@@ -124,7 +124,7 @@ class GroupCoordinator:
             clock,
             ShardLimits(settings.commit_timeout_ms),
             is_compacted=True,
-            with_history=KEYS_WITH_HISTORY,
+            with_history=KEY_PREFIXES_KEEPING_OLD_VALUES,
         )
         self._node_id = -1 if node_id is None else node_id
         self._router = Router(self.topic, self.runtime, node_id)
@@ -437,7 +437,7 @@ class GroupCoordinator:
             self._view = None
             self._view_version += 1
         if removed := {
-            i: name for i, name in delta.deleted.items() if not self._exists_or_is_undeletable(i)
+            i: name for i, name in delta.deleted.items() if not self._exists_or_can_be_undeleted(i)
         }:
             self._forget_topics(removed, just_now=True)
         if delta.purged:
@@ -445,7 +445,7 @@ class GroupCoordinator:
         if len(removed) < len(delta.deleted) or delta.purged or delta.undeleted or delta.snapshot:
             self._move_offsets(delta)
 
-    def _exists_or_is_undeletable(self, topic_id: Uuid) -> bool:
+    def _exists_or_can_be_undeleted(self, topic_id: Uuid) -> bool:
         """Whether a topic exists or can be undeleted."""
         state = self._metadata.state
         return topic_id in state.topics or topic_id in state.deleted_partitions
@@ -484,7 +484,7 @@ class GroupCoordinator:
             unknown = {
                 topic_id: topic
                 for topic, topic_id in paced(machine.stored_topics())
-                if topic_id != NIL_UUID and not self._exists_or_is_undeletable(topic_id)
+                if topic_id != NIL_UUID and not self._exists_or_can_be_undeleted(topic_id)
             }
             self._unknown_topic_ids.update(unknown)
             if vanished := {i: name for i, name in unknown.items() if i in suspected}:
@@ -513,9 +513,9 @@ def _is_not_coordinator(error: BaseException) -> bool:
 def _limit_new_groups(group_id: str, decide: Decide) -> Decide:
     """Wrap `decide`, so that it creates no group while the broker is short of memory."""
 
-    def run(machine: GroupMachine, ticket: Ticket, turn: Turn[Any]) -> None:
+    def run(machine: GroupMachine, ticket: RequestTicket, turn: Turn[Any]) -> None:
         if not machine.has_group(group_id):
-            budget.check_growth("groups")
+            budget.check_may_add_state("groups")
         decide(machine, ticket, turn)
 
     return run

@@ -48,9 +48,11 @@ def plan_offset_moves(
     """
     names = None if just_deleted is None else set(just_deleted.values())
     # An offset without a topic id belongs to the topic that had its name last.
-    owners = {name: i for i, name in view.undeletable.items() if name not in view.topics}
+    owners = {
+        name: i for i, name in view.recoverable_deleted_topics.items() if name not in view.topics
+    }
     owners.update((name, topic_id) for topic_id, name in (just_deleted or {}).items())
-    if not view.undeletable and not view.has_undeleted:
+    if not view.recoverable_deleted_topics and not view.has_undeleted_topic:
         names = set()
     moves = OffsetMoves(is_waiting=_may_need_moves(pending, view, names))
     written: dict[tuple[str, str, int], CommittedOffset] = {}
@@ -101,8 +103,8 @@ def _candidate_offsets(
 
 
 def _offset_topic_name(view: TopicsView, topic_id: Uuid) -> str | None:
-    if topic_id in view.undeletable:
-        return deleted_name(view.undeletable[topic_id], topic_id)
+    if topic_id in view.recoverable_deleted_topics:
+        return deleted_name(view.recoverable_deleted_topics[topic_id], topic_id)
     return view.names.get(topic_id)
 
 

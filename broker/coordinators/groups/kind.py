@@ -29,13 +29,13 @@ from broker.coordinators.groups.requests import (
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import GroupStateRecord, Record
 from broker.coordinators.runtime.deadlines import Deadlines
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 
 GroupT = TypeVar("GroupT", bound=Group)
 ResultT = TypeVar("ResultT")
-Decide: TypeAlias = Callable[[Any, Ticket, Turn[Record]], None]
+Decide: TypeAlias = Callable[[Any, RequestTicket, Turn[Record]], None]
 
 
 @dataclass(frozen=True)
@@ -46,11 +46,11 @@ class TopicsView:
     """Maps each name to (id, number of partitions)."""
     version: int = 0
     """A number that differs between views."""
-    undeletable: Mapping[Uuid, str] = field(default_factory=dict)
+    recoverable_deleted_topics: Mapping[Uuid, str] = field(default_factory=dict)
     """The names of the deleted topics that can be undeleted, oldest deletion first."""
-    has_undeleted: bool = False
+    has_undeleted_topic: bool = False
     """Whether one of `topics` was undeleted."""
-    mirror_periods: Mapping[str, int] = field(default_factory=dict)
+    mirror_period_by_topic: Mapping[str, int] = field(default_factory=dict)
     """For each topic that is still being mirrored, by name, the number that identifies the current
     period of mirroring (see mirrored_offsets.py).
     """
@@ -165,18 +165,22 @@ class GroupKind(ABC, Generic[GroupT]):
 
     # ---- the classic protocol
 
-    def join(self, group: GroupT, request: JoinRequest, ticket: Ticket, turn: Turn[Record]) -> None:
+    def join(
+        self, group: GroupT, request: JoinRequest, ticket: RequestTicket, turn: Turn[Record]
+    ) -> None:
         """Respond with a JoinResult, perhaps in a later turn."""
         raise ProtocolError(
             ErrorCode.INCONSISTENT_GROUP_PROTOCOL, f"the group is a {self.name} group"
         )
 
-    def sync(self, group: GroupT, request: SyncRequest, ticket: Ticket, turn: Turn[Record]) -> None:
+    def sync(
+        self, group: GroupT, request: SyncRequest, ticket: RequestTicket, turn: Turn[Record]
+    ) -> None:
         """Respond with a SyncResult, perhaps in a later turn."""
         raise self._unknown_member_error()
 
     def heartbeat(
-        self, group: GroupT, request: HeartbeatRequest, ticket: Ticket, turn: Turn[Record]
+        self, group: GroupT, request: HeartbeatRequest, ticket: RequestTicket, turn: Turn[Record]
     ) -> None:
         """Handle a classic Heartbeat, and respond with None.
 
@@ -186,12 +190,12 @@ class GroupKind(ABC, Generic[GroupT]):
         raise self._unknown_member_error()
 
     def leave(
-        self, group: GroupT, request: LeaveRequest, ticket: Ticket, turn: Turn[Record]
+        self, group: GroupT, request: LeaveRequest, ticket: RequestTicket, turn: Turn[Record]
     ) -> None:
         """Respond with an ErrorCode for each member."""
         raise self._unknown_member_error()
 
-    def abandon(self, group: GroupT, ticket: Ticket, turn: Turn[Record]) -> None:
+    def abandon(self, group: GroupT, ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Handle the lost connection of a request that waits for its response."""
 
     def _unknown_member_error(self) -> ProtocolError:

@@ -48,7 +48,7 @@ from broker.coordinators.groups.requests import (
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import GroupStateRecord, OffsetRecord, Record, RestoreMark
 from broker.coordinators.runtime.deadlines import Sweep, earlier_deadline
-from broker.coordinators.runtime.machine import DecisionTime, Ticket, Turn
+from broker.coordinators.runtime.machine import DecisionTime, RequestTicket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import no_pauses, paced, pause
@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from broker.coordinators.groups.mirrored_offsets import MirroredOffsets, OffsetCopy
 
 GROUPS_PER_TURN: Final = 100
-OFFSETS_PER_TURN: Final = 5_000
+OFFSETS_PER_DEADLINE_CALL: Final = 5_000
 """The most groups and offsets that one `on_deadline` handles. Later calls handle the rest."""
 
 
@@ -117,7 +117,7 @@ class GroupMachine:
         self._kinds: dict[str, GroupKind[Any]] = {}
         self._requests: dict[type[KindRequest[Any]], Decide] = {}
         self._add_kinds(COMMON_KINDS)
-        self._waiting_requests: dict[Ticket, str] = {}
+        self._waiting_requests: dict[RequestTicket, str] = {}
         """The group id of each request that has no response yet, such as a JoinGroup in a
         rebalance.
         """
@@ -198,7 +198,7 @@ class GroupMachine:
 
     # ---- members
 
-    def join(self, request: JoinRequest, ticket: Ticket, turn: Turn[Record]) -> None:
+    def join(self, request: JoinRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Join a group. If it does not exist, this creates a classic group."""
         group = self.groups.get(request.group_id)
         if group is None:
@@ -208,28 +208,30 @@ class GroupMachine:
         self._kinds[group.kind].join(group, request, ticket, turn)
         self._after_decision(request.group_id, turn, ticket)
 
-    def sync(self, request: SyncRequest, ticket: Ticket, turn: Turn[Record]) -> None:
+    def sync(self, request: SyncRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
         group = self._group_of_member(request.group_id)
         self._kinds[group.kind].sync(group, request, ticket, turn)
         self._after_decision(request.group_id, turn, ticket)
 
-    def heartbeat(self, request: HeartbeatRequest, ticket: Ticket, turn: Turn[Record]) -> None:
+    def heartbeat(
+        self, request: HeartbeatRequest, ticket: RequestTicket, turn: Turn[Record]
+    ) -> None:
         group = self._group_of_member(request.group_id)
         self._kinds[group.kind].heartbeat(group, request, ticket, turn)
 
-    def leave(self, request: LeaveRequest, ticket: Ticket, turn: Turn[Record]) -> None:
+    def leave(self, request: LeaveRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
         group = self._group_of_member(request.group_id)
         self._kinds[group.kind].leave(group, request, ticket, turn)
         self._after_decision(request.group_id, turn)
 
-    def ask(self, request: KindRequest[Any], ticket: Ticket, turn: Turn[Record]) -> None:
+    def ask(self, request: KindRequest[Any], ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Handle a request that only one type of group supports, such as a share heartbeat."""
         if type(request) not in self._requests:
             self._add_kinds(all_kinds())
         self._requests[type(request)](request, ticket, turn)
         self._after_decision(request.group_id, turn)
 
-    def abandon(self, ticket: Ticket, turn: Turn[Record]) -> None:
+    def abandon(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Handle the lost connection of a member whose request waits."""
         group = self.groups.get(self._waiting_requests.pop(ticket, ""))
         if group is not None:
@@ -243,7 +245,7 @@ class GroupMachine:
         return group
 
     def _after_decision(
-        self, group_id: str, turn: Turn[Record], ticket: Ticket | None = None
+        self, group_id: str, turn: Turn[Record], ticket: RequestTicket | None = None
     ) -> None:
         """Remember which requests wait, and schedule the group's next deadline."""
         if ticket is not None:
@@ -260,13 +262,17 @@ class GroupMachine:
 
     # ---- offsets
 
-    def commit(self, request: CommitRequest, ticket: Ticket, turn: Turn[Record]) -> None:
+    def commit(self, request: CommitRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Commit offsets. The result is an ErrorCode for each."""
         turn.respond(ticket, self._commit(request, turn, is_transactional=False))
         turn.count("offset_commits", "plain")
 
     def commit_in_transaction(
-        self, request: CommitRequest, producer: tuple[int, int], ticket: Ticket, turn: Turn[Record]
+        self,
+        request: CommitRequest,
+        producer: tuple[int, int],
+        ticket: RequestTicket,
+        turn: Turn[Record],
     ) -> None:
         """Commit offsets that become valid when the producer's transaction is committed."""
         codes = self._commit(request, turn, is_transactional=True)
@@ -282,7 +288,7 @@ class GroupMachine:
         check_offset_commit(group, request, turn.moment.now_ms, is_transactional=is_transactional)
         codes = append_offsets(request, turn, self._settings)
         if self._has_mirrors():
-            self.mirrored.mark_commits(turn)
+            self.mirrored.stamp_commits_with_mirror_period(turn)
         return codes
 
     @property
@@ -294,7 +300,7 @@ class GroupMachine:
         return self._mirrored
 
     def copy_offsets(
-        self, group_id: str, copies: Sequence[OffsetCopy], ticket: Ticket, turn: Turn[Record]
+        self, group_id: str, copies: Sequence[OffsetCopy], ticket: RequestTicket, turn: Turn[Record]
     ) -> None:
         """Respond with the result of `MirroredOffsets.copy`."""
         self._check_offsets_ready()
@@ -314,7 +320,7 @@ class GroupMachine:
             return ClassicGroup(group_id)
         return group
 
-    def fetch(self, request: FetchRequest, ticket: Ticket, turn: Turn[Record]) -> None:
+    def fetch(self, request: FetchRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Respond with a list of FetchedOffset. Raises the errors of `Group.check_offset_fetch`."""
         self._check_offsets_ready()
         group = self.groups.get(request.group_id)
@@ -354,7 +360,7 @@ class GroupMachine:
 
     # ---- tools
 
-    def list_groups(self, ticket: Ticket, turn: Turn[Record]) -> None:
+    def list_groups(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Respond with a list of GroupListing."""
         only_pending = (i for i in self.pending.groups if not self.offsets.has(i))
         with_offsets = chain(self.offsets.group_ids, only_pending)
@@ -366,14 +372,14 @@ class GroupMachine:
         ]
         turn.respond(ticket, listings)
 
-    def describe(self, group_id: str, ticket: Ticket, turn: Turn[Record]) -> None:
+    def describe(self, group_id: str, ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Respond with a GroupDescription. Raises GROUP_ID_NOT_FOUND."""
         group = self._find(group_id)
         if group is None:
             raise ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} not found.")
         turn.respond(ticket, group.describe())
 
-    def delete(self, group_id: str, ticket: Ticket, turn: Turn[Record]) -> None:
+    def delete(self, group_id: str, ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Append tombstones for an empty group and its offsets.
 
         Raises GROUP_ID_NOT_FOUND or NON_EMPTY_GROUP.
@@ -404,7 +410,7 @@ class GroupMachine:
         self,
         group_id: str,
         partitions: Sequence[tuple[str, int]],
-        ticket: Ticket,
+        ticket: RequestTicket,
         turn: Turn[Record],
     ) -> None:
         """Append tombstones for offsets. The result is an ErrorCode for each, in order.
@@ -509,7 +515,7 @@ class GroupMachine:
             checked_count += expire_offsets_and_group(
                 group, self.offsets, turn, self._settings, spared
             )
-            if checked_count > OFFSETS_PER_TURN:
+            if checked_count > OFFSETS_PER_DEADLINE_CALL:
                 break
 
     def _group_ids(self) -> list[str]:

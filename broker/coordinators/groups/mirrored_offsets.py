@@ -74,7 +74,7 @@ class MirroredOffsets:
         Raises COORDINATOR_LOAD_IN_PROGRESS if a topic is not mirrored in that period.
         """
         view, timestamp_ms = self._topics(), turn.moment.timestamp_ms
-        if any(view.mirror_periods.get(copy.topic) != copy.period for copy in copies):
+        if any(view.mirror_period_by_topic.get(copy.topic) != copy.period for copy in copies):
             raise ProtocolError(
                 ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "the state of a mirrored topic has changed"
             )
@@ -103,7 +103,7 @@ class MirroredOffsets:
                     turn.append(OffsetRecord(group.group_id, copy.topic, copy.partition, new))
         return is_equal
 
-    def mark_commits(self, turn: Turn[Record]) -> None:
+    def stamp_commits_with_mirror_period(self, turn: Turn[Record]) -> None:
         """Add the current period to the commits in `turn`, so that the link does not overwrite
         them.
 
@@ -114,7 +114,7 @@ class MirroredOffsets:
         for position, record in enumerate(paced(turn.records)):
             if not isinstance(record, OffsetRecord) or record.committed is None:
                 continue
-            if (period := view.mirror_periods.get(record.topic)) is None:
+            if (period := view.mirror_period_by_topic.get(record.topic)) is None:
                 continue
             old = self._store.of_group(record.group_id).get(record.topic, {}).get(record.partition)
             if old is not None and old.offset == record.committed.offset:
@@ -130,7 +130,7 @@ class MirroredOffsets:
     def confirm(self, topics: Iterable[str], turn: Turn[Record]) -> None:
         """Note that the link has copied all offsets that the source has in `topics`."""
         confirmed = self._confirmed | dict.fromkeys(topics, turn.moment.timestamp_ms)
-        mirrored = self._topics().mirror_periods
+        mirrored = self._topics().mirror_period_by_topic
         self._confirmed = {name: confirmed[name] for name in confirmed.keys() & mirrored.keys()}
 
     def renew(self, group_id: str, turn: Turn[Record]) -> set[str]:
@@ -141,7 +141,7 @@ class MirroredOffsets:
         stored, timestamp_ms = self._store.of_group(group_id), turn.moment.timestamp_ms
         topics = {
             name
-            for name in stored.keys() & self._topics().mirror_periods.keys()
+            for name in stored.keys() & self._topics().mirror_period_by_topic.keys()
             if name not in self._confirmed
             or timestamp_ms - self._confirmed[name] >= self._renewal_ms
         }

@@ -15,7 +15,7 @@ from typing import Final, TypeAlias
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 
 _Key: TypeAlias = tuple[str, int]  # topic, partition
-OFFSETS_PER_END_MAX: Final = 1_000
+OFFSETS_PER_TRANSACTION_END_CALL: Final = 1_000
 """The most offsets that one call of `end` removes. Applying them takes about 2 ms."""
 
 
@@ -66,13 +66,16 @@ class PendingOffsets:
             self._producers_by_group.pop(group_id, None)
 
     def end(self, producer_id: int) -> list[tuple[int, OffsetRecord]]:
-        """Remove and return up to `OFFSETS_PER_END_MAX` offsets of a producer's transaction.
+        """Remove and return up to `OFFSETS_PER_TRANSACTION_END_CALL` offsets of a producer's transaction.
 
         Each comes with its position in the order of the log. Overwritten offsets are removed but
         not returned. Call this again while `is_open` returns True.
         """
         remaining = self._records.pop(producer_id, {})
-        records = {key: remaining.pop(key) for key in [*islice(remaining, OFFSETS_PER_END_MAX)]}
+        records = {
+            key: remaining.pop(key)
+            for key in [*islice(remaining, OFFSETS_PER_TRANSACTION_END_CALL)]
+        }
         if remaining:
             self._records[producer_id] = remaining
         for group_id, key in records:

@@ -27,7 +27,7 @@ from broker.coordinators.groups.stored import (
     Record,
     RestoreMark,
 )
-from broker.coordinators.runtime.machine import VERSION, read_version
+from broker.coordinators.runtime.machine import VERSION_STRUCT, read_version
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.protocol.messages.offset_commit_key import OffsetCommitKey
 from ottla.protocol.messages.offset_commit_value import OffsetCommitValue
@@ -40,9 +40,9 @@ _TOPIC_ID_TAG: Final = b"\1\0\x10"
 """The start of the tagged fields: one field, with number 0 and 16 bytes."""
 _MIRROR_TAGS: Final = Struct(">3s16s3sq")
 _FIRST_OF_TWO_TAGS: Final = b"\2\0\x10"
-_PERIOD_TAG: Final = b"\x90\x4e\x08"
+_MIRROR_PERIOD_TAG: Final = b"\x90\x4e\x08"
 """The start of the period's tagged field: number 10,000, far above Kafka's, with 8 bytes."""
-KEYS_WITH_HISTORY: Final = (VERSION.pack(8),)
+KEY_PREFIXES_KEEPING_OLD_VALUES: Final = (VERSION_STRUCT.pack(8),)
 """The key prefix of consumers' current assignments.
 
 For these keys, a load also replays some records before the latest one. They tell the coordinator in
@@ -110,7 +110,7 @@ def _decode_key_fast(key: bytes) -> tuple[str, str, int] | None:
     keys."""
     try:
         end = 4 + _KEY_HEADER.unpack_from(key)[1]
-        topic_end = end + 2 + VERSION.unpack_from(key, end)[0]
+        topic_end = end + 2 + VERSION_STRUCT.unpack_from(key, end)[0]
         if not 4 <= end <= topic_end - 2 or topic_end + 4 != len(key):
             return None
         partition: int = _INT32.unpack_from(key, topic_end)[0]
@@ -146,7 +146,7 @@ def _encode_key(record: OffsetRecord) -> bytes:
     if max(len(group), len(topic)) > TEXT_BYTES_MAX:
         raise ValueError(f"a group id or a topic name has more than {TEXT_BYTES_MAX} bytes")
     start = _KEY_HEADER.pack(_OFFSET_KEY_VERSION, len(group)) + group
-    return start + VERSION.pack(len(topic)) + topic + _INT32.pack(record.partition)
+    return start + VERSION_STRUCT.pack(len(topic)) + topic + _INT32.pack(record.partition)
 
 
 def _encode_offset(committed: CommittedOffset) -> bytes:
@@ -179,18 +179,18 @@ def _encode_any_offset(committed: CommittedOffset) -> bytes:
     if committed.expire_timestamp_ms is not None:
         value.expire_timestamp = committed.expire_timestamp_ms
         version = _OFFSET_VALUE_WITH_EXPIRY
-    data = VERSION.pack(version) + value.encode(version)
+    data = VERSION_STRUCT.pack(version) + value.encode(version)
     if committed.mirror_period is None or version != _OFFSET_VALUE_WITH_TOPIC_ID:
         return data
     return data.removesuffix(_TOPIC_ID_TAG + committed.topic_id) + _MIRROR_TAGS.pack(
-        _FIRST_OF_TWO_TAGS, committed.topic_id, _PERIOD_TAG, committed.mirror_period
+        _FIRST_OF_TWO_TAGS, committed.topic_id, _MIRROR_PERIOD_TAG, committed.mirror_period
     )
 
 
 def _decode_offset(data: bytes) -> CommittedOffset:
     value = OffsetCommitValue.decode(data, read_version(data), 2)
     has_period = value.topic_id != NIL_UUID and data[-_MIRROR_TAGS.size : -_INT64.size] == (
-        _FIRST_OF_TWO_TAGS + value.topic_id + _PERIOD_TAG
+        _FIRST_OF_TWO_TAGS + value.topic_id + _MIRROR_PERIOD_TAG
     )
     return CommittedOffset(
         offset=value.offset,

@@ -6,7 +6,7 @@ joined since, and the generations and epochs that other coordinators started. It
 a healthy member give up its partitions, and fail the member's commits. FENCED_INSTANCE_ID and
 UNRELEASED_INSTANCE_ID even stop a client for good.
 
-This module therefore sends such an error only after a dummy record, `LEADERSHIP_PROOF`, is
+This module therefore sends such an error only after a dummy record, `LEADERSHIP_PROOF_RECORD`, is
 committed. A fenced coordinator cannot commit, so it responds with COORDINATOR_NOT_AVAILABLE, and
 the member finds the current coordinator. The current coordinator commits the record and then sends
 the same error as Kafka would, even if the member's epoch is higher than the stored one.
@@ -19,12 +19,12 @@ from typing import Any, Final
 
 from broker.coordinators.groups.classic.records import GroupRecord
 from broker.coordinators.groups.machine import GroupMachine
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 
-Decide = Callable[[GroupMachine, Ticket, Turn[Any]], None]
+Decide = Callable[[GroupMachine, RequestTicket, Turn[Any]], None]
 
-LEADERSHIP_PROOF: Final = GroupRecord("", None)
+LEADERSHIP_PROOF_RECORD: Final = GroupRecord("", None)
 """A record that changes nothing, since no group with members has an empty id. Its commit proves
 that this broker was the coordinator when it decided."""
 _MEMBERSHIP_ENDING_ERRORS: Final = frozenset(
@@ -40,18 +40,18 @@ _MEMBERSHIP_ENDING_ERRORS: Final = frozenset(
 
 
 def with_leadership_proof(decide: Decide) -> Decide:
-    """Wrap the request handler `decide`, so that it appends `LEADERSHIP_PROOF` to fatal errors.
+    """Wrap the request handler `decide`, so that it appends `LEADERSHIP_PROOF_RECORD` to fatal errors.
 
     These are the errors that end a membership. The runtime sends the error only after the records
     in `turn` are committed.
     """
 
-    def run(machine: GroupMachine, ticket: Ticket, turn: Turn[Any]) -> None:
+    def run(machine: GroupMachine, ticket: RequestTicket, turn: Turn[Any]) -> None:
         try:
             decide(machine, ticket, turn)
         except ProtocolError as error:
             if error.code in _MEMBERSHIP_ENDING_ERRORS:
-                turn.append(LEADERSHIP_PROOF)
+                turn.append(LEADERSHIP_PROOF_RECORD)
             raise
 
     return run

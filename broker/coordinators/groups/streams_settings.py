@@ -12,7 +12,7 @@ from ottla.core.configs.config_spec import INT_MAX, split_list
 from storage.process.setting_fields import run_time_setting, setting
 
 
-class StreamsRules(NamedTuple):
+class StreamsGroupSettings(NamedTuple):
     """The values of the settings that apply to one streams group."""
 
     session_timeout_ms: int
@@ -123,7 +123,7 @@ class StreamsSettings:
         maximum=INT_MAX,
     )
 
-    def streams_rules(self, configs: Mapping[str, str]) -> StreamsRules:
+    def streams_rules(self, configs: Mapping[str, str]) -> StreamsGroupSettings:
         """Return the settings of one group, with its overrides from `configs` applied.
 
         Each override is clamped to this broker's minimum and maximum.
@@ -133,7 +133,7 @@ class StreamsSettings:
             return max(least, min(int(configs[name]), most)) if name in configs else default
 
         tags = configs.get(group_configs.STREAMS_RACK_AWARE_ASSIGNMENT_TAGS)
-        return StreamsRules(
+        return StreamsGroupSettings(
             clamped_value(
                 group_configs.STREAMS_SESSION_TIMEOUT_MS,
                 self.streams_session_timeout_ms,

@@ -17,8 +17,13 @@ from typing import Final, Protocol
 
 from broker.control.errors import ClientLeft
 from broker.control.requests import NewTopic, TopicResult
-from broker.control.topic_creation import CreationWarning, not_created_text, too_few_brokers_text
-from broker.coordinators.runtime.topic_settings import MIN_ISR, OFFSETS, MetadataSource, settings_of
+from broker.control.topic_creation import CreationFailureLog, not_created_text, too_few_brokers_text
+from broker.coordinators.runtime.topic_settings import (
+    MIN_ISR,
+    OFFSETS_TOPIC,
+    MetadataSource,
+    settings_of,
+)
 from controller.metadata.state import TopicMetadata
 from controller.partitions.cordons import cordoned_brokers, uncordon_step
 from ottla.core.configs.broker_configs import CORDONED_LOG_DIRS
@@ -29,7 +34,7 @@ from ottla.core.health.steps import Action, manual_step
 
 logger = logging.getLogger(__name__)
 
-TOPIC: Final = OFFSETS
+TOPIC: Final = OFFSETS_TOPIC
 CREATE_TIMEOUT_MS: Final = 5_000
 FAILURE_REPORTED_MS: Final = 300_000
 """How long a failed creation is reported as a problem, if no client causes another attempt."""
@@ -99,7 +104,7 @@ class InternalTopic:
         self._metadata = metadata
         self._controller = controller
         self._creation: asyncio.Future[None] | None = None
-        self._warning = CreationWarning()
+        self._warning = CreationFailureLog()
         self._was_requested = False
         self._failure: tuple[str, float] | None = None
         """Why the controller did not create the topic, and the loop's time of that attempt."""

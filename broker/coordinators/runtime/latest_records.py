@@ -40,14 +40,14 @@ _ValuesByKey: TypeAlias = dict[bytes | None, tuple[int, bytes | None]]
 _HEADER: Final = struct.Struct(">qi4xb4xhi16xq6xi")
 """Base offset, length, magic, attributes, last offset delta, producer id, record count."""
 _SLOW_PATH_ATTRIBUTES: Final = COMPRESSION_MASK | CONTROL_BIT
-_BYTES_PER_PAUSE: Final = 8 * 1024
-HISTORY_MAX: Final = 4
+_BYTES_BETWEEN_YIELDS: Final = 8 * 1024
+OLD_VALUES_PER_KEY_MAX: Final = 4
 
 
 class LatestRecords:
     """The latest record of each key, and the records of open transactions.
 
-    A key that starts with one of `with_history` also keeps up to `HISTORY_MAX` earlier values. They
+    A key that starts with one of `with_history` also keeps up to `OLD_VALUES_PER_KEY_MAX` earlier values. They
     are replayed just before the latest one. A machine may use these values, but must not depend on
     them, because compaction may have removed them.
     """
@@ -55,7 +55,7 @@ class LatestRecords:
     def __init__(self, with_history: tuple[bytes, ...] = ()) -> None:
         self._with_history = with_history
         self._history: defaultdict[bytes | None, deque[bytes | None]] = defaultdict(
-            partial(deque, maxlen=HISTORY_MAX)
+            partial(deque, maxlen=OLD_VALUES_PER_KEY_MAX)
         )
         self.record_count = 0
         self._latest: _ValuesByKey = {}
@@ -83,7 +83,7 @@ class LatestRecords:
         reads varints in place, since a call for each batch or varint would double the time.
         """
         with_history, unpack = self._with_history, _HEADER.unpack_from
-        pause_at = position + _BYTES_PER_PAUSE
+        pause_at = position + _BYTES_BETWEEN_YIELDS
         with contextlib.suppress(IndexError, struct.error):  # the end of `data`
             while True:
                 base, length, magic, attributes, last_delta, producer_id, count = unpack(
@@ -132,7 +132,7 @@ class LatestRecords:
                     left -= 1
                     if cursor > pause_at:
                         pause(STEPS_BEFORE_FIRST_PAUSE)
-                        pause_at = cursor + _BYTES_PER_PAUSE
+                        pause_at = cursor + _BYTES_BETWEEN_YIELDS
                 if left or cursor != position + LENGTH_OVERHEAD + length:
                     break
                 position, offset = cursor, base + last_delta + 1

@@ -31,9 +31,9 @@ from ottla.core.errors import DecodeError
 
 RecordT = TypeVar("RecordT")
 
-Ticket: TypeAlias = int
+RequestTicket: TypeAlias = int
 """Identifies a request that waits for its response; unique within a runtime."""
-VERSION: Final = Struct(">h")
+VERSION_STRUCT: Final = Struct(">h")
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +67,7 @@ class Turn(Generic[RecordT]):
     moment: DecisionTime
     records: list[RecordT] = field(default_factory=list)
     """1. The records to append and replay, in order. If they exceed a batch, they form several."""
-    responses: list[tuple[Ticket, object]] = field(default_factory=list)
+    responses: list[tuple[RequestTicket, object]] = field(default_factory=list)
     """2. Responses, sent once `records` and all earlier records are committed. A ProtocolError is
        raised to the request, and any other value is its result. A decision may also leave its
        request without a response, and respond to the ticket in a later turn.
@@ -89,7 +89,7 @@ class Turn(Generic[RecordT]):
     def append(self, record: RecordT) -> None:
         self.records.append(record)
 
-    def respond(self, ticket: Ticket, result: object) -> None:
+    def respond(self, ticket: RequestTicket, result: object) -> None:
         self.responses.append((ticket, result))
 
     def note(self, text: str) -> None:
@@ -138,7 +138,7 @@ class Coordinator(Protocol[RecordT]):
         """
         ...
 
-    def abandon(self, ticket: Ticket, turn: Turn[RecordT]) -> None:
+    def abandon(self, ticket: RequestTicket, turn: Turn[RecordT]) -> None:
         """Handle the loss of a waiting request's connection. Its response cannot be sent."""
         ...
 
@@ -156,7 +156,7 @@ def read_version(data: bytes) -> int:
 
     The version of a key identifies the kind of record, and the version of a value its layout.
     """
-    if len(data) < VERSION.size:
+    if len(data) < VERSION_STRUCT.size:
         raise DecodeError(f"a coordinator's record has a key or value of {len(data)} bytes")
-    version: int = VERSION.unpack_from(data)[0]
+    version: int = VERSION_STRUCT.unpack_from(data)[0]
     return version

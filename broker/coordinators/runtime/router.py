@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, Final, Generic
 
 from broker.coordinators.runtime.internal_topic import InternalTopic, wait_until
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.runtime.shard import MachineT
 from controller.metadata.state import PartitionMetadata
@@ -48,7 +48,7 @@ class Router(Generic[MachineT]):
         return topic.partitions[coordinator_partition(key, len(topic.partitions))]
 
     def submit(
-        self, key: str, decide: Callable[[MachineT, Ticket, Turn[Any]], None]
+        self, key: str, decide: Callable[[MachineT, RequestTicket, Turn[Any]], None]
     ) -> asyncio.Future[Any]:
         """Call `CoordinatorRuntime.submit` for the partition of `key`.
 
@@ -61,7 +61,7 @@ class Router(Generic[MachineT]):
         return self._runtime.submit(partition.index, decide)
 
     async def _submit_later(
-        self, key: str, decide: Callable[[MachineT, Ticket, Turn[Any]], None]
+        self, key: str, decide: Callable[[MachineT, RequestTicket, Turn[Any]], None]
     ) -> Any:
         partition = await self.wait_partition(key)
         return await self._runtime.submit(partition.index, decide)

@@ -25,7 +25,7 @@ from typing import Any, Final, Generic
 
 from broker.coordinators.runtime.deadlines import Deadlines
 from broker.coordinators.runtime.loading import LoadResult, replay_log, wait_loaded
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
 from broker.coordinators.runtime.shard import MachineT, Shard, ShardLimits
 from broker.replication.interfaces import TransactionMarker
@@ -36,7 +36,7 @@ from storage.process.measures import DurationHistogram
 
 logger = logging.getLogger(__name__)
 
-LOADS_MAX: Final = 4
+CONCURRENT_LOADS_MAX: Final = 4
 """The most shards that load at once. More would not be faster on one core, but need more memory."""
 _INITIAL_WARNINGS_MAX: Final = 10
 _FAILURES_PER_WARNING: Final = 120
@@ -81,7 +81,7 @@ class CoordinatorRuntime(Generic[MachineT]):
         self.loads = DurationHistogram()
         self.load_failures = 0
         self.loaded_records = 0
-        self._last_ticket: Ticket = 0
+        self._last_ticket: RequestTicket = 0
         self._after_step = after_step
         self._deadlines: Deadlines[int] = Deadlines()
         self._wake = asyncio.Event()
@@ -110,7 +110,13 @@ class CoordinatorRuntime(Generic[MachineT]):
             )
             return
         self._shards[index] = Shard(
-            index, leader_epoch, partition, self._clock, self._limits, self.counts, self._on_step
+            index,
+            leader_epoch,
+            partition,
+            self._clock,
+            self._limits,
+            self.counts,
+            self._after_shard_step,
         )
         self._schedule(self._shards[index])
 
@@ -151,7 +157,7 @@ class CoordinatorRuntime(Generic[MachineT]):
     # ---- requests
 
     def submit(
-        self, index: int, decide: Callable[[MachineT, Ticket, Turn[Any]], None]
+        self, index: int, decide: Callable[[MachineT, RequestTicket, Turn[Any]], None]
     ) -> asyncio.Future[Any]:
         """Run `decide` on the machine of partition `index`, and return a future of the response.
 
@@ -175,7 +181,7 @@ class CoordinatorRuntime(Generic[MachineT]):
     def _call_shard(
         self,
         index: int,
-        call: Callable[[Shard[MachineT], Ticket, asyncio.Future[Any]], None],
+        call: Callable[[Shard[MachineT], RequestTicket, asyncio.Future[Any]], None],
     ) -> asyncio.Future[Any]:
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         shard = self._shards.get(index)
@@ -219,7 +225,7 @@ class CoordinatorRuntime(Generic[MachineT]):
         )
         return [shard.index for shard in others if (shard.next_deadline() or _NEVER_MS) <= now_ms]
 
-    def _on_step(self, shard: Shard[MachineT]) -> None:
+    def _after_shard_step(self, shard: Shard[MachineT]) -> None:
         self._schedule(shard)
         if self._after_step is not None and shard.machine is not None:
             self._after_step(shard.index, shard.machine)
@@ -233,7 +239,7 @@ class CoordinatorRuntime(Generic[MachineT]):
 
     async def run(self) -> None:
         """Load shards and call `on_deadline` until cancelled. Then fail all waiting requests."""
-        slots = asyncio.Semaphore(LOADS_MAX)
+        slots = asyncio.Semaphore(CONCURRENT_LOADS_MAX)
         try:
             async with asyncio.TaskGroup() as tasks:
                 while True:

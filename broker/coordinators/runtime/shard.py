@@ -19,7 +19,7 @@ from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
 from broker.coordinators.runtime.deadlines import earlier_deadline
-from broker.coordinators.runtime.machine import Coordinator, DecisionTime, Ticket, Turn
+from broker.coordinators.runtime.machine import Coordinator, DecisionTime, RequestTicket, Turn
 from broker.coordinators.runtime.replicated_partition import (
     ReplicatedPartition,
     to_coordinator_error,
@@ -34,14 +34,14 @@ from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, Steps, detach, no_
 logger = logging.getLogger(__name__)
 
 ACKS_ALL: Final = -1
-RESPONSES_PER_TURN: Final = 32
+RESPONSES_PER_LOOP_ITERATION: Final = 32
 """The most responses of one decision that are released in one iteration of the event loop.
 
 Each response is then encoded and sent, which takes time. The join phase of a classic group's
 rebalance ends with one response for every member.
 """
 
-PART_BYTES: Final = 32 * 1024
+WRITE_CHUNK_BYTES: Final = 32 * 1024
 """The size of the parts in which a large decision is written, with pauses in between. A commit of
 100,000 offsets would otherwise occupy the event loop for a second.
 """
@@ -152,7 +152,9 @@ class Shard(Generic[MachineT]):
         self._clock = clock
         self._limits = limits
         self._counts = counts
-        self._waiting: dict[Ticket, asyncio.Future[Any]] = {}  # the machine has not responded yet
+        self._waiting: dict[
+            RequestTicket, asyncio.Future[Any]
+        ] = {}  # the machine has not responded yet
         self._commits: deque[_PendingCommit] = deque()
         self._on_progress = on_progress
         self._steps: deque[Callable[[], None]] = deque()  # the first one is running
@@ -167,9 +169,9 @@ class Shard(Generic[MachineT]):
 
     def submit(
         self,
-        ticket: Ticket,
+        ticket: RequestTicket,
         future: asyncio.Future[Any],
-        decide: Callable[[MachineT, Ticket, Turn[Any]], None],
+        decide: Callable[[MachineT, RequestTicket, Turn[Any]], None],
     ) -> None:
         """Run one request, at once unless the shard is busy. `future` receives the outcome.
 
@@ -205,7 +207,7 @@ class Shard(Generic[MachineT]):
     def _is_leader(self) -> bool:
         return self.partition.is_leader and self.partition.leader_epoch == self.leader_epoch
 
-    def _on_done(self, ticket: Ticket, future: asyncio.Future[Any]) -> None:
+    def _on_done(self, ticket: RequestTicket, future: asyncio.Future[Any]) -> None:
         if not future.cancelled() or self._waiting.pop(ticket, None) is None:
             return
         self.tell(lambda machine, turn: machine.abandon(ticket, turn))
@@ -235,7 +237,7 @@ class Shard(Generic[MachineT]):
                 pause(STEPS_BEFORE_FIRST_PAUSE)
 
     def _run_step(
-        self, machine: MachineT, decide: Callable[[Turn[Any]], None], ticket: Ticket | None
+        self, machine: MachineT, decide: Callable[[Turn[Any]], None], ticket: RequestTicket | None
     ) -> None:
         """Decide, append and replay; no other step runs in between."""
         if machine is not self.machine:
@@ -254,7 +256,9 @@ class Shard(Generic[MachineT]):
             logger.info("%s: %s", self, note)
 
     @no_pauses
-    def _apply_turn(self, machine: MachineT, turn: Turn[Any], ticket: Ticket | None) -> Steps[None]:
+    def _apply_turn(
+        self, machine: MachineT, turn: Turn[Any], ticket: RequestTicket | None
+    ) -> Steps[None]:
         """Append, replay and respond. Yields only between the parts of a large decision."""
         if turn.records:
             refusal = yield from self._append(machine, turn)
@@ -284,7 +288,7 @@ class Shard(Generic[MachineT]):
                     builder = BatchBuilder()
                 builder.append(key, value, (), turn.moment.timestamp_ms)
                 part_bytes += size
-                if part_bytes > PART_BYTES:
+                if part_bytes > WRITE_CHUNK_BYTES:
                     part_bytes = 0
                     part_ends.add(number)
                     yield
@@ -306,7 +310,7 @@ class Shard(Generic[MachineT]):
         return None
 
     def end_transaction(
-        self, ticket: Ticket, future: asyncio.Future[Any], marker: TransactionMarker
+        self, ticket: RequestTicket, future: asyncio.Future[Any], marker: TransactionMarker
     ) -> None:
         """Append the marker that ends a producer's transaction, and replay it in the same step.
 
@@ -314,7 +318,7 @@ class Shard(Generic[MachineT]):
         TRANSACTION_COORDINATOR_FENCED or INVALID_PRODUCER_EPOCH.
         """
 
-        def decide(machine: MachineT, ticket: Ticket, turn: Turn[Any]) -> None:
+        def decide(machine: MachineT, ticket: RequestTicket, turn: Turn[Any]) -> None:
             self.pending_marker_producers.remove(marker.producer_id)
             try:
                 appended = self.partition.append_marker(marker)
@@ -354,7 +358,7 @@ class Shard(Generic[MachineT]):
 
     # ---- responses
 
-    def _respond(self, responses: list[tuple[Ticket, object]], seen_offset: int) -> None:
+    def _respond(self, responses: list[tuple[RequestTicket, object]], seen_offset: int) -> None:
         """Send responses once everything that their decisions saw is committed."""
         outcomes = []
         for ticket, result in responses:
@@ -494,9 +498,11 @@ class Shard(Generic[MachineT]):
 
 
 def _deliver_outcomes(outcomes: list[tuple[asyncio.Future[Any], object]]) -> None:
-    if len(outcomes) > RESPONSES_PER_TURN:
-        asyncio.get_running_loop().call_soon(_deliver_outcomes, outcomes[RESPONSES_PER_TURN:])
-    for future, result in outcomes[:RESPONSES_PER_TURN]:
+    if len(outcomes) > RESPONSES_PER_LOOP_ITERATION:
+        asyncio.get_running_loop().call_soon(
+            _deliver_outcomes, outcomes[RESPONSES_PER_LOOP_ITERATION:]
+        )
+    for future, result in outcomes[:RESPONSES_PER_LOOP_ITERATION]:
         if future.done():
             continue
         if isinstance(result, ProtocolError):

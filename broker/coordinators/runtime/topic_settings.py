@@ -35,8 +35,8 @@ from ottla.core.errors import ProtocolError
 
 logger = logging.getLogger(__name__)
 
-OFFSETS: Final = "__consumer_offsets"
-TRANSACTIONS: Final = "__transaction_state"
+OFFSETS_TOPIC: Final = "__consumer_offsets"
+TRANSACTIONS_TOPIC: Final = "__transaction_state"
 MIN_ISR: Final = 2
 """Kafka's default of transaction.state.log.min.isr."""
 CHECK_INTERVAL_SECONDS: Final = 1.0
@@ -53,7 +53,10 @@ _COMMON_SETTINGS: Final = {
     "compression.type": "producer",
 }
 _SETTINGS_BY_TOPIC: Final = {
-    TRANSACTIONS: {"compression.type": "uncompressed", "unclean.leader.election.enable": "false"},
+    TRANSACTIONS_TOPIC: {
+        "compression.type": "uncompressed",
+        "unclean.leader.election.enable": "false",
+    },
     SHARE_STATE_TOPIC: {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"},
 }
 
@@ -116,13 +119,13 @@ class TopicSettings:
     async def run(self) -> None:
         """Check the topics every `CHECK_INTERVAL_SECONDS` until cancelled."""
         while True:
-            for name in (TRANSACTIONS, OFFSETS, SHARE_STATE_TOPIC):
+            for name in (TRANSACTIONS_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC):
                 await self.complete(name)
             await asyncio.sleep(CHECK_INTERVAL_SECONDS)
 
     async def complete(self, name: str) -> None:
         """Add the topic's missing settings. If that fails, the next check retries."""
-        missing = self._missing(name)
+        missing = self._missing_settings(name)
         if not missing:
             return
         changes = [ConfigChange(key, ConfigOperation.SET, value) for key, value in missing.items()]
@@ -133,7 +136,7 @@ class TopicSettings:
         else:
             logger.info("%s: added the missing settings %s", name, ", ".join(missing))
 
-    def _missing(self, name: str) -> Mapping[str, str]:
+    def _missing_settings(self, name: str) -> Mapping[str, str]:
         state = self._metadata.state
         topic = state.topic_named(name)
         if topic is None or not topic.partitions or topic.partitions[0].leader_id != self._node_id:

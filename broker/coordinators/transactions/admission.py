@@ -34,13 +34,13 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
 from broker.coordinators.transactions.interfaces import TopicPartition, TransactionGate
-from broker.replication.interfaces import Admission, Appended
+from broker.replication.interfaces import Appended, TransactionVerification
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.log.message_rules import PreparedBatch
 
 if TYPE_CHECKING:
-    from broker.replication.replica.admissions import PendingAdmissions
+    from broker.replication.replica.admissions import PendingTransactionChecks
     from storage.log.log import Log
 
 WAITING_BATCHES_MAX: Final = 64
@@ -93,7 +93,7 @@ def producer_error_code(code: ErrorCode, *, is_implicit: bool, is_abortable: boo
     return ErrorCode.NOT_ENOUGH_REPLICAS
 
 
-class AdmittingPartition(Protocol):
+class VerifyingPartition(Protocol):
     """The part of broker.replication.partition.Partition that admissions need."""
 
     @property
@@ -105,7 +105,7 @@ class AdmittingPartition(Protocol):
     @property
     def usable_log(self) -> Log: ...
     @property
-    def admissions(self) -> PendingAdmissions: ...
+    def admissions(self) -> PendingTransactionChecks: ...
 
     def append(
         self,
@@ -116,7 +116,9 @@ class AdmittingPartition(Protocol):
         prepared: PreparedBatch | None = None,
     ) -> Appended: ...
 
-    def begin_admission(self, producer_id: int, producer_epoch: int) -> Admission | None: ...
+    def begin_admission(
+        self, producer_id: int, producer_epoch: int
+    ) -> TransactionVerification | None: ...
 
 
 _Key: TypeAlias = tuple[Uuid, int, int]  # topic id, partition, producer id
@@ -158,7 +160,7 @@ class _RefusedBatch:
 
 
 def _check_first_sequence(
-    partition: AdmittingPartition, origin: BatchOrigin, sequence: int
+    partition: VerifyingPartition, origin: BatchOrigin, sequence: int
 ) -> None:
     """Raise OUT_OF_ORDER_SEQUENCE_NUMBER if the transaction's first batch is still missing."""
     if not origin.is_implicit or sequence == 0:
@@ -170,7 +172,7 @@ def _check_first_sequence(
         )
 
 
-def _is_stored(partition: AdmittingPartition, origin: BatchOrigin, refused: _RefusedBatch) -> bool:
+def _is_stored(partition: VerifyingPartition, origin: BatchOrigin, refused: _RefusedBatch) -> bool:
     """Whether the log has a refused batch, which another leader may have accepted meanwhile."""
     producer = partition.usable_log.producers.get(origin.producer_id)
     if producer is None or producer.producer_epoch != refused.producer_epoch:
@@ -178,7 +180,7 @@ def _is_stored(partition: AdmittingPartition, origin: BatchOrigin, refused: _Ref
     return producer.last_sequence >= refused.sequence
 
 
-class Admissions:
+class TransactionVerifier:
     """The batches that wait for their admission at this broker's partitions."""
 
     def __init__(self, gate: TransactionGate, *, verifies: bool) -> None:
@@ -194,7 +196,7 @@ class Admissions:
 
     def append(
         self,
-        partition: AdmittingPartition,
+        partition: VerifyingPartition,
         batch: memoryview,
         origin: BatchOrigin,
         sequence: int,
@@ -210,13 +212,13 @@ class Admissions:
         self._check_order_after_refusal(key, partition, origin, sequence)
         queue = self._waiting.get(key)
         if queue is None:
-            admission = self._begin_admission(partition, origin)
+            admission = self._begin_verification(partition, origin)
             if admission is None:
                 appended = partition.append(batch, acks=ACKS_ALL, prepared=prepared)
                 self._refused.pop(key, None)
                 return appended
             queue = self._waiting[key] = deque()
-            self._request_admission(key, partition, admission, origin)
+            self._request_verification(key, partition, admission, origin)
         elif len(queue) >= WAITING_BATCHES_MAX:
             self._note_refused(key, origin, sequence)
             raise ProtocolError(
@@ -229,9 +231,9 @@ class Admissions:
         queue.append(_WaitingBatch(copy, prepared, origin, sequence, future))
         return future
 
-    def _begin_admission(
-        self, partition: AdmittingPartition, origin: BatchOrigin
-    ) -> Admission | None:
+    def _begin_verification(
+        self, partition: VerifyingPartition, origin: BatchOrigin
+    ) -> TransactionVerification | None:
         """Begin an admission. Returns None if the coordinator need not be asked."""
         if not (self.verifies or origin.is_implicit):
             return None
@@ -239,11 +241,11 @@ class Admissions:
 
     # ---- requests to the coordinator
 
-    def _request_admission(
+    def _request_verification(
         self,
         key: _Key,
-        partition: AdmittingPartition,
-        admission: Admission,
+        partition: VerifyingPartition,
+        admission: TransactionVerification,
         origin: BatchOrigin,
         attempts: int = 1,
     ) -> None:
@@ -265,7 +267,7 @@ class Admissions:
             is_admitted = partition.admissions.is_admitted(admission)
             partition.admissions.end(admission)
             if code is ErrorCode.NONE and not is_admitted:
-                if attempts < ATTEMPTS_MAX and self._retry_admission(
+                if attempts < ATTEMPTS_MAX and self._retry_verification(
                     key, partition, admission, origin, attempts
                 ):
                     return
@@ -281,11 +283,11 @@ class Admissions:
 
         response.add_done_callback(on_response)
 
-    def _retry_admission(
+    def _retry_verification(
         self,
         key: _Key,
-        partition: AdmittingPartition,
-        before: Admission,
+        partition: VerifyingPartition,
+        before: TransactionVerification,
         origin: BatchOrigin,
         attempts: int,
     ) -> bool:
@@ -293,7 +295,7 @@ class Admissions:
         epoch has changed, because the waiting batches were accepted in the old leader epoch.
         """
         try:
-            admission = self._begin_admission(partition, origin)
+            admission = self._begin_verification(partition, origin)
         except ProtocolError:
             return False
         if admission is None:
@@ -301,13 +303,13 @@ class Admissions:
         if admission.leader_epoch != before.leader_epoch:
             partition.admissions.end(admission)
             return False
-        self._request_admission(key, partition, admission, origin, attempts + 1)
+        self._request_verification(key, partition, admission, origin, attempts + 1)
         return True
 
     def _append_or_refuse_waiting(
         self,
         key: _Key,
-        partition: AdmittingPartition,
+        partition: VerifyingPartition,
         origin: BatchOrigin,
         leader_epoch: int | None,
         refusal: ProtocolError | None,
@@ -338,18 +340,18 @@ class Admissions:
             if not waiting.appended.done():
                 waiting.appended.set_exception(refusal)
 
-    def _process_next_batch(self, key: _Key, partition: AdmittingPartition) -> None:
+    def _process_next_batch(self, key: _Key, partition: VerifyingPartition) -> None:
         """Ask the coordinator about the batch that is now first in the queue."""
         queue = self._waiting[key]
         while queue:
             origin = queue[0].origin
             try:
-                admission = self._begin_admission(partition, origin)
+                admission = self._begin_verification(partition, origin)
             except ProtocolError as error:
                 self._append_or_refuse_waiting(key, partition, origin, None, error)
                 continue
             if admission is not None:
-                self._request_admission(key, partition, admission, origin)
+                self._request_verification(key, partition, admission, origin)
                 return
             self._append_or_refuse_waiting(key, partition, origin, None, None)
         del self._waiting[key]
@@ -357,7 +359,7 @@ class Admissions:
     # ---- order after a refusal
 
     def _check_order_after_refusal(
-        self, key: _Key, partition: AdmittingPartition, origin: BatchOrigin, sequence: int
+        self, key: _Key, partition: VerifyingPartition, origin: BatchOrigin, sequence: int
     ) -> None:
         """Raise NOT_ENOUGH_REPLICAS while the producer must send an earlier batch again.
 

@@ -34,9 +34,9 @@ if TYPE_CHECKING:
     from broker.generated.transactions_pb2_grpc import TransactionsAsyncStub
 
 CALL_SECONDS_MAX: Final = 10.0
-ADMIT_SECONDS_MAX: Final = 5.0
+VERIFICATION_TIMEOUT_SECONDS: Final = 5.0
 CONCURRENT_RETRY_MS: Final = 10
-CONCURRENT_MS_MAX: Final = 500
+CONCURRENT_TRANSACTION_WAIT_MS_MAX: Final = 500
 """How long a batch waits here for the end of the previous transaction (KIP-890). A client would
 retry only after its own, longer pause. Usually the coordinator does this waiting, but a coordinator
 of release 0.4 or earlier does not.
@@ -153,13 +153,13 @@ class TransactionChannel:
             partitions=_partition_messages(partitions),
         )
         task = asyncio.get_running_loop().create_task(
-            self._admit(request, tuple(partitions), admitted)
+            self._verify_or_add_partitions(request, tuple(partitions), admitted)
         )
         self._admissions.add(task)
         task.add_done_callback(self._admissions.discard)
         return admitted
 
-    async def _admit(
+    async def _verify_or_add_partitions(
         self,
         request: AdmitRequest,
         partitions: tuple[TopicPartition, ...],
@@ -168,12 +168,12 @@ class TransactionChannel:
         code = ErrorCode.COORDINATOR_NOT_AVAILABLE
         result: dict[TopicPartition, ErrorCode] | None = None
         loop = asyncio.get_running_loop()
-        until_s = loop.time() + CONCURRENT_MS_MAX / 1000
+        until_s = loop.time() + CONCURRENT_TRANSACTION_WAIT_MS_MAX / 1000
         try:
-            async with asyncio.timeout(ADMIT_SECONDS_MAX):
+            async with asyncio.timeout(VERIFICATION_TIMEOUT_SECONDS):
                 while True:
                     try:
-                        result = await self._request_admission(request, partitions)
+                        result = await self._request_verification(request, partitions)
                         code = next(iter(result.values()), ErrorCode.NONE)
                     except ProtocolError as error:
                         code, result = error.code, None
@@ -186,7 +186,7 @@ class TransactionChannel:
             if not admitted.done():
                 admitted.set_result(dict.fromkeys(partitions, code) if result is None else result)
 
-    async def _request_admission(
+    async def _request_verification(
         self, request: AdmitRequest, partitions: tuple[TopicPartition, ...]
     ) -> dict[TopicPartition, ErrorCode]:
         coordinator = self.coordinator
@@ -212,7 +212,7 @@ class TransactionChannel:
         leader_id = state_partition.leader_id
         request.receiver_id = leader_id
         response = await self._call(
-            leader_id, lambda stub: stub.Admit(request, timeout=ADMIT_SECONDS_MAX)
+            leader_id, lambda stub: stub.Admit(request, timeout=VERIFICATION_TIMEOUT_SECONDS)
         )
         return _codes_by_partition(leader_id, partitions, response.codes)
 

@@ -27,7 +27,7 @@ DRAIN_MS_MAX: Final = 1_000
 HOLD_MS_MAX: Final = 2_000
 """The time from the call of `hold` until the hold expires."""
 POLL_MS: Final = 2
-TOKENS_MAX: Final = 64
+USED_HOLD_TOKENS_MAX: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class CommitHold:
         self._hold: _Hold | None = None
         self._stuck_commits: dict[str, tuple[int, StoredTransaction]] = {}
         """The commits that were still incomplete when an earlier hold stopped waiting for them."""
-        self._used_tokens: deque[Hashable] = deque(maxlen=TOKENS_MAX)
+        self._used_tokens: deque[Hashable] = deque(maxlen=USED_HOLD_TOKENS_MAX)
         """The tokens of recent holds. A repeated or late call must not begin a second hold that is
         mistaken for the first.
         """

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from broker.coordinators.transactions.identities import (
     check_producer,
     identity_after_completion,
@@ -56,7 +56,7 @@ def prepare(
 
 
 def decide_end(
-    stored: StoredTransaction | None, request: EndRequest, ticket: Ticket, turn: Turn[Record]
+    stored: StoredTransaction | None, request: EndRequest, ticket: RequestTicket, turn: Turn[Record]
 ) -> None:
     """Decide the end of a transaction. The result is the producer's next identity, or
     NeedsProducerId.
@@ -124,7 +124,7 @@ def _may_abort_without_transaction(stored: StoredTransaction, *, is_retry: bool)
 def _prepare(
     current: StoredTransaction,
     request: EndRequest,
-    ticket: Ticket,
+    ticket: RequestTicket,
     turn: Turn[Record],
     *,
     bumps: bool,

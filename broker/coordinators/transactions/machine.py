@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final
 
 from broker.coordinators.runtime.deadlines import Deadlines, Sweep, earlier_deadline
-from broker.coordinators.runtime.machine import DecisionTime, Ticket, Turn
+from broker.coordinators.runtime.machine import DecisionTime, RequestTicket, Turn
 from broker.coordinators.transactions import records, restored
 from broker.coordinators.transactions.end import complete, decide_end, prepare
 from broker.coordinators.transactions.identities import identity_of
@@ -37,9 +37,9 @@ from ottla.core.checks import check
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import no_pauses, paced
 
-IDS_PER_TURN: Final = 200
+IDS_PER_DEADLINE_CALL: Final = 200
 """The most ids that one call of `on_deadline` checks. Later calls check the rest."""
-LEADERSHIP_PROOF: Final = Record("", None)
+LEADERSHIP_PROOF_RECORD: Final = Record("", None)
 """A record that changes nothing, because no transactional id is empty. Its commit proves that this
 broker was the coordinator when it decided."""
 _FATAL_PRODUCER_ERRORS: Final = frozenset(
@@ -53,7 +53,7 @@ _FATAL_PRODUCER_ERRORS: Final = frozenset(
 
 @contextmanager
 def _with_leadership_proof(turn: Turn[Record]) -> Iterator[None]:
-    """Append `LEADERSHIP_PROOF` if the result is fatal for the producer.
+    """Append `LEADERSHIP_PROOF_RECORD` if the result is fatal for the producer.
 
     See `TransactionMachine`.
     """
@@ -61,13 +61,13 @@ def _with_leadership_proof(turn: Turn[Record]) -> Iterator[None]:
         yield
     except ProtocolError as error:
         if error.code in _FATAL_PRODUCER_ERRORS:
-            turn.append(LEADERSHIP_PROOF)
+            turn.append(LEADERSHIP_PROOF_RECORD)
         raise
     if any(
         isinstance(codes, list) and not _FATAL_PRODUCER_ERRORS.isdisjoint(codes)
         for _, codes in turn.responses
     ):
-        turn.append(LEADERSHIP_PROOF)  # verifying gives a code for each partition
+        turn.append(LEADERSHIP_PROOF_RECORD)  # verifying gives a code for each partition
 
 
 class TransactionMachine:
@@ -77,7 +77,7 @@ class TransactionMachine:
     request too. Its response, like every other, waits until the state that it saw is committed.
     Therefore no marker is written for an end that could still be lost.
 
-    An error that is fatal to a producer is sent only after the dummy record `LEADERSHIP_PROOF` is
+    An error that is fatal to a producer is sent only after the dummy record `LEADERSHIP_PROOF_RECORD` is
     committed. This broker may have been replaced as coordinator without knowing it. Its state would
     then lack the newer producers and transactions, and the error would be wrong. Such a broker
     cannot commit the record, so it responds with COORDINATOR_NOT_AVAILABLE, and the producer finds
@@ -172,7 +172,7 @@ class TransactionMachine:
 
     # ---- requests
 
-    def init(self, request: InitRequest, ticket: Ticket, turn: Turn[Record]) -> None:
+    def init(self, request: InitRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
         stored = self.transactions.get(request.transactional_id)
         with _with_leadership_proof(turn):
             if stored is not None and stored.is_restored:
@@ -181,7 +181,7 @@ class TransactionMachine:
                 stored = None
             decide_init(stored, request, ticket, turn)
 
-    def add(self, request: AddRequest, ticket: Ticket, turn: Turn[Record]) -> None:
+    def add(self, request: AddRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
         stored = self.transactions.get(request.transactional_id)
         with _with_leadership_proof(turn):
             self._check_not_restored(stored, request.identity)
@@ -198,7 +198,7 @@ class TransactionMachine:
     def _record_added_offset(self, transactional_id: str, end_offset: int) -> None:
         self._added_offsets[transactional_id] = end_offset
 
-    def end(self, request: EndRequest, ticket: Ticket, turn: Turn[Record]) -> None:
+    def end(self, request: EndRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
         stored = self.transactions.get(request.transactional_id)
         if stored and stored.is_restored and restored.is_repeated_commit(stored, request):
             turn.respond(ticket, identity_of(stored))
@@ -207,12 +207,12 @@ class TransactionMachine:
             self._check_not_restored(stored, request.identity)
             decide_end(stored, request, ticket, turn)
 
-    def abandon(self, ticket: Ticket, turn: Turn[Record]) -> None:
+    def abandon(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Does nothing, because no request is kept waiting inside this machine."""
 
     # ---- restores
 
-    def adopt(self, ticket: Ticket, turn: Turn[Record], *, new: Sequence[Record]) -> None:
+    def adopt(self, ticket: RequestTicket, turn: Turn[Record], *, new: Sequence[Record]) -> None:
         """Append the restored transactional ids that are not in use, and the restore mark.
 
         The expiry time of each id restarts.
@@ -246,10 +246,10 @@ class TransactionMachine:
     # ---- markers
 
     @property
-    def has_unclaimed(self) -> bool:
+    def has_unclaimed_prepared(self) -> bool:
         return bool(self._unclaimed)
 
-    def claim(self, ticket: Ticket, turn: Turn[Record]) -> None:
+    def claim(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Respond with the prepared transactions that need markers. Later calls omit them."""
         turn.respond(
             ticket, [PreparedTransaction(name, self.transactions[name]) for name in self._unclaimed]
@@ -277,7 +277,9 @@ class TransactionMachine:
         decided = ((name, self.transactions[name]) for name in self._prepared)
         return [item for item in decided if item[1].state is TransactionState.PREPARE_COMMIT]
 
-    def completed(self, done: PreparedTransaction, ticket: Ticket, turn: Turn[Record]) -> None:
+    def completed(
+        self, done: PreparedTransaction, ticket: RequestTicket, turn: Turn[Record]
+    ) -> None:
         """Complete a transaction whose markers are all committed. The result is False if it has
         changed since `done` was read."""
         stored = self.transactions.get(done.transactional_id)
@@ -289,14 +291,14 @@ class TransactionMachine:
 
     # ---- tools
 
-    def describe(self, transactional_id: str, ticket: Ticket, turn: Turn[Record]) -> None:
+    def describe(self, transactional_id: str, ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Respond with a StoredTransaction. Raises TRANSACTIONAL_ID_NOT_FOUND for an unknown id."""
         stored = self.transactions.get(transactional_id)
         if stored is None:
             raise ProtocolError(ErrorCode.TRANSACTIONAL_ID_NOT_FOUND)
         turn.respond(ticket, stored)
 
-    def list_transactions(self, ticket: Ticket, turn: Turn[Record]) -> None:
+    def list_transactions(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Respond with a list of TransactionListing."""
         now_ms = turn.moment.timestamp_ms
         turn.respond(
@@ -342,7 +344,7 @@ class TransactionMachine:
 
     def on_deadline(self, turn: Turn[Record]) -> None:
         moment = turn.moment
-        for _ in range(IDS_PER_TURN):
+        for _ in range(IDS_PER_DEADLINE_CALL):
             name = self._deadlines.pop_due(moment.now_ms)
             if name is None:
                 break
@@ -383,7 +385,7 @@ class TransactionMachine:
         them."""
         oldest_ms = turn.moment.expiry_timestamp_ms - self._settings.id_expiration_ms
         now_ms = turn.moment.now_ms
-        for name in self._sweep.part(lambda: self.transactions, IDS_PER_TURN, now_ms):
+        for name in self._sweep.part(lambda: self.transactions, IDS_PER_DEADLINE_CALL, now_ms):
             stored = self.transactions.get(name)
             if stored is None or not stored.state.is_idle:
                 continue

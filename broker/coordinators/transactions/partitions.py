@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from broker.coordinators.transactions.identities import check_producer
 from broker.coordinators.transactions.records import Record, StoredTransaction
 from broker.coordinators.transactions.requests import AddRequest
@@ -23,7 +23,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 def decide_add(
     stored: StoredTransaction | None,
     request: AddRequest,
-    ticket: Ticket,
+    ticket: RequestTicket,
     turn: Turn[Record],
     settings: TransactionSettings,
 ) -> None:

@@ -31,7 +31,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from broker.coordinators.transactions.end import prepare
 from broker.coordinators.transactions.identities import (
     identity_of,
@@ -47,7 +47,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 def decide_init(
     stored: StoredTransaction | None,
     request: InitRequest,
-    ticket: Ticket,
+    ticket: RequestTicket,
     turn: Turn[Record],
 ) -> None:
     """Decide the identity of a producer. The result is a ProducerIdentity, or NeedsProducerId.
@@ -98,7 +98,7 @@ def _assign_identity(
     stored: StoredTransaction,
     identity: ProducerIdentity,
     request: InitRequest,
-    ticket: Ticket,
+    ticket: RequestTicket,
     turn: Turn[Record],
 ) -> None:
     """Give the producer its new `identity`."""

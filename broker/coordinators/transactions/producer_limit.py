@@ -41,18 +41,18 @@ logger = logging.getLogger(__name__)
 
 COUNT_INTERVAL_MS: Final = 1_000
 _COUNT_INTERVAL_MS_MAX: Final = 10_000
-_GROWTH_PER_COUNT_MAX: Final = 50_000
+_NEW_ENTRIES_PER_INTERVAL_MAX: Final = 50_000
 """The most entries that are assumed to be added within `COUNT_INTERVAL_MS`.
 
 While the broker is several times this far from the limit, it counts less often.
 """
-_ENTRIES_PER_PAUSE_MS: Final = 50
+_ENTRIES_PER_BACKOFF_MS: Final = 50
 """After a search for idle entries has freed too little, the next one waits 1 ms per this many
 entries. That is 10 s for 500,000 entries.
 """
 PROBLEM_DURATION_MS: Final = 15 * 60_000
 """How long the problem is reported after the limit was last reached."""
-_ENTRIES_PER_TURN: Final = 2_000
+_ENTRIES_PER_LOOP_ITERATION: Final = 2_000
 _SHORT_EXPIRATION_MS: Final = 3_600_000
 _LIMIT_SETTING: Final = "ottla.producer.state.max.entries"
 
@@ -87,7 +87,7 @@ class ProducerLimit:
     async def run(self) -> None:
         """Enforce the limit until cancelled."""
         while True:
-            times = (self.entries_max - self.entries) // _GROWTH_PER_COUNT_MAX
+            times = (self.entries_max - self.entries) // _NEW_ENTRIES_PER_INTERVAL_MAX
             await asyncio.sleep(
                 min(max(times, 1) * COUNT_INTERVAL_MS, _COUNT_INTERVAL_MS_MAX) / 1000
             )
@@ -186,7 +186,7 @@ class ProducerLimit:
             if found >= wanted:
                 break
         if found < wanted:
-            self._search_due_ms = self._clock.now_ms() + self.entries // _ENTRIES_PER_PAUSE_MS
+            self._search_due_ms = self._clock.now_ms() + self.entries // _ENTRIES_PER_BACKOFF_MS
         if not found:
             return
         count = 0
@@ -214,7 +214,7 @@ class ProducerLimit:
                 continue
             for producer_id in log.producers.producer_ids():
                 checked += 1
-                if checked % _ENTRIES_PER_TURN == 0:
+                if checked % _ENTRIES_PER_LOOP_ITERATION == 0:
                     await asyncio.sleep(0)
                 producer = log.producers.get(producer_id)
                 if producer is not None and producer.transaction_first_offset is None:

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from broker.control.restore_mark import RESTORE_MARK_KEY
-from broker.coordinators.runtime.machine import VERSION, read_version
+from broker.coordinators.runtime.machine import VERSION_STRUCT, read_version
 from broker.coordinators.runtime.partitions import by_topic
 from broker.coordinators.transactions.interfaces import TopicPartition
 from broker.coordinators.transactions.states import TransactionState
@@ -112,7 +112,7 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
     """Returns key and value. Raises ValueError for a transactional id longer than 32,767 bytes."""
     if (mark := record.mark) is not None:
         return RESTORE_MARK_KEY, mark.producer_id_end.to_bytes(8) + mark.manifest_key.encode()
-    key = VERSION.pack(_KEY_VERSION) + TransactionLogKey(record.transactional_id).encode(
+    key = VERSION_STRUCT.pack(_KEY_VERSION) + TransactionLogKey(record.transactional_id).encode(
         _KEY_VERSION
     )
     return key, None if record.transaction is None else _encode_value(record.transaction)
@@ -136,7 +136,7 @@ def _encode_value(transaction: StoredTransaction) -> bytes:
         transaction_start_timestamp_ms=transaction.start_timestamp_ms,
         client_transaction_version=transaction.client_version,
     )
-    return VERSION.pack(_VALUE_VERSION) + value.encode(_VALUE_VERSION)
+    return VERSION_STRUCT.pack(_VALUE_VERSION) + value.encode(_VALUE_VERSION)
 
 
 def decode(key: bytes, value: bytes | None) -> Record | None:

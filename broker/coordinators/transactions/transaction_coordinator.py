@@ -21,13 +21,13 @@ from typing import Any, Final, Protocol
 
 from broker.coordinators.runtime.internal_topic import TOPIC as OFFSETS_TOPIC
 from broker.coordinators.runtime.internal_topic import InternalTopic, TopicCreator
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
 from broker.coordinators.runtime.responses import failed_future
 from broker.coordinators.runtime.router import Router
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.runtime.shard import ShardLimits
-from broker.coordinators.runtime.topic_settings import TRANSACTIONS, MetadataSource
+from broker.coordinators.runtime.topic_settings import TRANSACTIONS_TOPIC, MetadataSource
 from broker.coordinators.transactions.backlog import Backlog
 from broker.coordinators.transactions.commit_hold import CommitHold
 from broker.coordinators.transactions.connections import ProducerConnections
@@ -61,12 +61,12 @@ from storage.process.memory import budget
 
 logger = logging.getLogger(__name__)
 
-TOPIC: Final = TRANSACTIONS
+TOPIC: Final = TRANSACTIONS_TOPIC
 RETRY_SECONDS: Final = 0.1
 """The pause after a completion that was refused or not committed."""
 UNEXPECTED_ERROR_RETRY_SECONDS: Final = 5.0
 
-_Decide = Callable[[TransactionMachine, Ticket, Turn[Any]], None]
+_Decide = Callable[[TransactionMachine, RequestTicket, Turn[Any]], None]
 
 
 class Replicas(Protocol):
@@ -180,9 +180,9 @@ class TransactionCoordinator:
         def decide(fresh: int | None) -> _Decide:
             request = InitRequest(transactional_id, timeout_ms, expected, fresh)
 
-            def init(machine: TransactionMachine, ticket: Ticket, turn: Turn[Any]) -> None:
+            def init(machine: TransactionMachine, ticket: RequestTicket, turn: Turn[Any]) -> None:
                 if transactional_id not in machine.transactions:
-                    budget.check_growth("transactional ids")
+                    budget.check_may_add_state("transactional ids")
                 machine.init(request, ticket, turn)
 
             return init
@@ -336,7 +336,7 @@ class TransactionCoordinator:
         The runtime calls this after each decision. It therefore finds every decided transaction,
         whether the cause was EndTxn, the fencing of a producer, a time-out, or loading the log.
         """
-        if machine.has_unclaimed:
+        if machine.has_unclaimed_prepared:
             self._partitions_to_complete.add(index)
             self._has_decided.set()
 

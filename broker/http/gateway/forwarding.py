@@ -18,7 +18,7 @@ from broker.api.network.exchange import Exchange
 from broker.api.network.framing import SIZE_BYTES
 from broker.api.network.listener import Server
 from broker.api.network.pending import Failed
-from broker.api.network.transfer import Part
+from broker.api.network.transfer import ResponsePart
 from broker.api.security.session import Session
 from broker.control.commands import run_while_client_waits
 from broker.control.metadata_cache import MetadataCache
@@ -117,7 +117,7 @@ def _new_session(principal: str, host: str, listener_name: str, groups: frozense
     return session
 
 
-def _join_parts(parts: list[Part]) -> bytes:
+def _join_parts(parts: list[ResponsePart]) -> bytes:
     """Join the parts of a response, reading those that are slices of log files.
 
     This function blocks on the disk.

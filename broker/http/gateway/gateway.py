@@ -144,7 +144,7 @@ class Gateway:
             return True
         return self._serves_registry(verdict) if for_registry else verdict.is_metadata_current
 
-    def serving_reasons(self) -> Iterator[str]:
+    def not_serving_reasons(self) -> Iterator[str]:
         """Yield a reason for `/health/serving` if this broker refuses all HTTP requests.
 
         Yields nothing if the broker is isolated from the other nodes.

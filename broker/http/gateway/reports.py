@@ -24,9 +24,9 @@ from ottla.core.health.problems import encode_problems
 from ottla.protocol.api import ApiKey
 from storage.process.slicing import pause
 
-LAGS_MAX: Final = 20_000
+REPORTED_LAGS_MAX: Final = 20_000
 """The most pairs of group and topic in one pulse."""
-DISK_SECONDS_MAX: Final = 0.3
+DISK_QUERY_TIMEOUT_SECONDS: Final = 0.3
 
 
 async def build_pulse(broker: Broker, dispatcher: Dispatcher) -> Pulse:
@@ -65,8 +65,8 @@ async def build_pulse(broker: Broker, dispatcher: Dispatcher) -> Pulse:
             unknown[pair] += lag is None
         pause()
     broker.remote_ends.on_scrape_finished()
-    report.has_more_lags = len(lags) > LAGS_MAX
-    for pair, lag in islice(lags.items(), LAGS_MAX):
+    report.has_more_lags = len(lags) > REPORTED_LAGS_MAX
+    for pair, lag in islice(lags.items(), REPORTED_LAGS_MAX):
         group_id, topic_name = pair
         report.lags.add(
             group_id=group_id, topic=topic_name, lag=lag, unknown_partitions=unknown[pair]
@@ -107,7 +107,7 @@ async def _add_disks(broker: Broker, report: Pulse) -> None:
         )
         if not directory.offline:
             with contextlib.suppress(OSError):  # TimeoutError is an OSError too
-                async with asyncio.timeout(DISK_SECONDS_MAX):
+                async with asyncio.timeout(DISK_QUERY_TIMEOUT_SECONDS):
                     space = await asyncio.to_thread(manager.disk_space, directory)
                 disk.total_bytes, disk.free_bytes = space
 

@@ -13,9 +13,9 @@ from typing import Final
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from broker.confirmation.confirmation import Confirmation
-from broker.http.metrics.families import Family, with_series
+from broker.http.metrics.families import Family, add_samples
 
-_STATES: Final = ("confirmed", "in_doubt", "isolated")
+_CONFIRMATION_STATE_LABELS: Final = ("confirmed", "in_doubt", "isolated")
 
 
 def confirmation_families(confirmation: Confirmation) -> Iterator[Family]:
@@ -23,13 +23,13 @@ def confirmation_families(confirmation: Confirmation) -> Iterator[Family]:
         state = "isolated"
     else:
         state = "confirmed" if confirmation.is_confirmed() else "in_doubt"
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_broker_confirmation",
             "1 for the broker's state: confirmed by a controller, in doubt, or isolated.",
             labels=["state"],
         ),
-        [([candidate], int(candidate == state)) for candidate in _STATES],
+        [([candidate], int(candidate == state)) for candidate in _CONFIRMATION_STATE_LABELS],
     )
     yield CounterMetricFamily(
         "ottla_broker_confirmation_waits",

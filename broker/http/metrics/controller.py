@@ -15,9 +15,9 @@ from broker.http.metrics.families import (
     PARTITIONS_MAX,
     TOPICS_MAX,
     Family,
-    LongFamily,
+    HighCardinalityFamily,
+    add_samples,
     label_text,
-    with_series,
 )
 from controller.metadata.state import ClusterState, PartitionMetadata
 from controller.mover.mover import Mover
@@ -89,7 +89,7 @@ def controller_families(
         "Commands that were refused, or whose result is unknown.",
         quorum.proposal_failures,
     )
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_quorum_voter_absent",
             "1 for a voter that does not respond. The leader reports it, or without a leader "
@@ -109,7 +109,7 @@ def controller_families(
 
 def _healing_families(mover: Mover) -> Iterator[Family]:
     status = mover.healing_status
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily("ottla_healing_state", "1 for the state of healing.", labels=["state"]),
         [([state], int(state == status.state)) for state in STATES],
     )
@@ -173,7 +173,7 @@ def _metadata_families(state: ClusterState, counts: _PartitionCounts) -> Iterato
         ),
     ):
         yield GaugeMetricFamily(name, f"{subject} in the metadata of this controller.", value)
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_controller_known_topic_partitions",
             "Partitions of a topic in the metadata of this controller.",
@@ -187,13 +187,13 @@ def _offline_families(counts: _PartitionCounts) -> Iterator[Family]:
 
     A partition's leader normally reports these counts, so the controller fills the gap.
     """
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_controller_offline_replicas", "Replicas of a partition without a leader."
         ),
         ((labels, len(partition.replicas)) for labels, partition in counts.offline_partitions),
     )
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_controller_offline_in_sync_replicas",
             "Members of the ISR of a partition without a leader.",
@@ -211,7 +211,7 @@ def _cluster_families(
     yield GaugeMetricFamily(
         "ottla_controller_epoch", "The Raft term in which this controller became active.", epoch
     )
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_controller_brokers",
             "Registered brokers. A fenced broker leads no partitions.",
@@ -223,7 +223,7 @@ def _cluster_families(
             (["stopping"], sum(not (broker.active or broker.fenced) for broker in brokers)),
         ],
     )
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_controller_broker_absent",
             "1 for a broker that is fenced, or that has replicas and is not registered.",

@@ -22,11 +22,11 @@ from broker.http.metrics.families import (
     GROUP_PARTITIONS_MAX,
     GROUP_TOPICS_MAX,
     Family,
-    LongFamily,
+    HighCardinalityFamily,
     OmittedSeriesCounts,
+    add_duration_histograms,
+    add_samples,
     label_text,
-    with_durations,
-    with_series,
 )
 from broker.replication.manager import ReplicaManager
 from broker.replication.remote_ends import RemoteOffsetCache
@@ -46,7 +46,7 @@ REBALANCE_CAUSES = (
 
 
 def runtime_families(runtimes: list[CoordinatorRuntime[Any]]) -> Iterator[Family]:
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_coordinator_partitions",
             "Partitions of coordinators led here. A coordinator that loads does not respond yet.",
@@ -58,7 +58,7 @@ def runtime_families(runtimes: list[CoordinatorRuntime[Any]]) -> Iterator[Family
             for state, count in _partition_counts_by_state(runtime)
         ],
     )
-    yield with_durations(
+    yield add_duration_histograms(
         HistogramMetricFamily(
             "ottla_coordinator_load_duration_seconds",
             "How long the state of a partition took to load, with all waits.",
@@ -66,7 +66,7 @@ def runtime_families(runtimes: list[CoordinatorRuntime[Any]]) -> Iterator[Family
         ),
         [([runtime.topic], runtime.loads) for runtime in runtimes],
     )
-    yield with_series(
+    yield add_samples(
         CounterMetricFamily(
             "ottla_coordinator_loaded_records",
             "Records that were read to load states.",
@@ -74,7 +74,7 @@ def runtime_families(runtimes: list[CoordinatorRuntime[Any]]) -> Iterator[Family
         ),
         [([runtime.topic], runtime.loaded_records) for runtime in runtimes],
     )
-    yield with_series(
+    yield add_samples(
         CounterMetricFamily(
             "ottla_coordinator_load_failures",
             "Loads that failed and are retried.",
@@ -100,7 +100,7 @@ def group_families(
                 yield None
         offsets += machine.offsets.count
     known = [(kind.name, state) for kind in all_kinds() for state in kind.states]
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_groups",
             "Groups coordinated here, by type and state.",
@@ -115,13 +115,13 @@ def group_families(
         "ottla_group_offsets", "Committed offsets of the groups coordinated here.", offsets
     )
     counts = groups.runtime.counts
-    yield with_series(
+    yield add_samples(
         CounterMetricFamily(
             "ottla_group_rebalances", "Rebalances of classic groups, by cause.", labels=["cause"]
         ),
         [([cause], counts["rebalances", cause]) for cause in REBALANCE_CAUSES],
     )
-    yield with_series(
+    yield add_samples(
         CounterMetricFamily(
             "ottla_group_offset_commits", "Requests that committed offsets.", labels=["kind"]
         ),
@@ -185,14 +185,14 @@ def _lag_families(
     remote.on_scrape_finished()
     left_out.note("group_partitions", partitions_left_out)
     left_out.note("group_topics", pairs - GROUP_TOPICS_MAX)
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_group_lag_records",
             "How many offsets a group is behind in a topic. Deleted offsets do not count.",
         ),
         [(label, lag) for label, lag, _ in lags],
     )
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_group_lag_unknown_partitions",
             "Partitions that the lag leaves out because their leaders have not reported their ends "
@@ -200,14 +200,14 @@ def _lag_families(
         ),
         [(label, unknown) for label, _, unknown in lags],
     )
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_group_lag_offsets",
             "High watermark minus committed offset, summed over the partitions that have a commit.",
         ),
         offset_lags,
     )
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_group_partition_lag_offsets",
             "High watermark minus committed offset. -1 if only other partitions of the topic have "
@@ -231,7 +231,7 @@ def transaction_families(
             if number % ENTRIES_PER_PAUSE == 0:
                 yield None
     del states[TransactionState.DEAD]
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_transactions",
             "Transactional ids coordinated here, by state.",

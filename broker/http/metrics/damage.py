@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
-from broker.http.metrics.families import Family, with_series
+from broker.http.metrics.families import Family, add_samples
 from broker.repair.service import RepairService
 from broker.repair.status import RangeState
 from storage.scrubbing.scrubber import Scrubber
@@ -57,7 +57,7 @@ def damage_families(scrubber: Scrubber, repair: RepairService) -> Iterator[Famil
         {path: counts.given_up for path, counts in repair.counts.items()},
     )
     ranges = Counter(damaged.state for damaged in repair.ranges())
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_damaged_ranges",
             "Ranges of offsets that this broker cannot serve: repairing, waiting or no_copy.",

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
-from broker.http.metrics.families import Family, with_series
+from broker.http.metrics.families import Family, add_samples
 from storage.directories.headroom import Headroom
 
 
@@ -45,8 +45,8 @@ def disk_families(disks: Sequence[Headroom]) -> Iterator[Family]:
         ),
     )
     for name, help_text, series in gauges:
-        yield with_series(GaugeMetricFamily(name, help_text, labels=["directory"]), series)
-    yield with_series(
+        yield add_samples(GaugeMetricFamily(name, help_text, labels=["directory"]), series)
+    yield add_samples(
         CounterMetricFamily(
             "ottla_disk_accepted_bytes",
             "Bytes that have been added to the incoming bytes of the disk.",

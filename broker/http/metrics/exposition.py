@@ -25,12 +25,12 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
-from broker.http.metrics.families import Family, LongFamily, Registry, label_text
+from broker.http.metrics.families import Family, HighCardinalityFamily, Registry, label_text
 
 UNITS: Final = ("seconds", "bytes", "records")
 SAMPLES_PER_PIECE: Final = 20
 LONG_LINES_PER_PIECE: Final = 50
-HEAD_CACHE_SIZE: Final = 1_000
+FAMILY_HEADER_CACHE_SIZE: Final = 1_000
 """How many heads are cached. This exceeds the number of families in both formats."""
 
 Encoder: TypeAlias = Callable[[Collector], bytes]
@@ -43,7 +43,7 @@ _format_float: Final[Callable[[float], str]] = (
 # Matches the parameters that are removed from an Accept header before the library reads it. The
 # library fails on a malformed version such as "version=x", and the escapings "dots" and "values"
 # would change names that need no escaping.
-_OTHER_PARAMETERS: Final = re.compile(
+_IGNORED_ACCEPT_PARAMETERS: Final = re.compile(
     r";(?!\s*(?:version=\d{1,3}\.\d{1,3}\.\d{1,3}|escaping=allow-utf-8)\s*(?:[;,]|$))[^;,]*",
     re.ASCII,
 )
@@ -52,7 +52,7 @@ _OTHER_PARAMETERS: Final = re.compile(
 @lru_cache(32)
 def negotiate_format(accept: str | None) -> tuple[Encoder, str]:
     """Return the library's encoder and content type for the header `accept`."""
-    return choose_encoder(_OTHER_PARAMETERS.sub("", accept or ""))
+    return choose_encoder(_IGNORED_ACCEPT_PARAMETERS.sub("", accept or ""))
 
 
 def encode_in_pieces(families: Iterable[Family | None], encode: Encoder) -> Iterator[bytes]:
@@ -60,7 +60,7 @@ def encode_in_pieces(families: Iterable[Family | None], encode: Encoder) -> Iter
     for family in families:
         if family is None:
             yield b""
-        elif isinstance(family, LongFamily):
+        elif isinstance(family, HighCardinalityFamily):
             yield from _encode_long_family(family, encode)
         else:
             yield from _encode_family(family, encode)
@@ -85,7 +85,7 @@ def _format_sample(sample: Sample) -> str:
     return f"{sample.name}{labels} {_format_float(sample.value)}\n"
 
 
-def _encode_long_family(family: LongFamily, encode: Encoder) -> Iterator[bytes]:
+def _encode_long_family(family: HighCardinalityFamily, encode: Encoder) -> Iterator[bytes]:
     head = family.head
     yield _encode_family_head(head.name, head.documentation, head.type, encode)
     name = head.name + ("_total" if head.type == "counter" else "")
@@ -99,7 +99,7 @@ def _encode_long_family(family: LongFamily, encode: Encoder) -> Iterator[bytes]:
         ).encode()
 
 
-@lru_cache(HEAD_CACHE_SIZE)
+@lru_cache(FAMILY_HEADER_CACHE_SIZE)
 def _encode_family_head(name: str, documentation: str, kind: str, encode: Encoder) -> bytes:
     """Return the lines that precede the samples of a family."""
     unit = name.rpartition("_")[2]

@@ -3,7 +3,7 @@
 A *family* is one Prometheus metric with all its series. A *collector* is a generator that runs at
 each scrape of `/metrics`. For each metric it yields a GaugeMetricFamily, CounterMetricFamily or
 HistogramMetricFamily. If the number of series grows with the number of topics, partitions, groups
-or clients, the collector yields a `LongFamily`. A collector that runs for a long time yields None
+or clients, the collector yields a `HighCardinalityFamily`. A collector that runs for a long time yields None
 now and again, so that the event loop can do other work.
 """
 
@@ -24,7 +24,7 @@ from prometheus_client.core import (
 
 from storage.process.measures import DurationHistogram
 
-HISTOGRAM_BITS: Final = (18, 20, 22, 24, 26, 28, 30, 32, 34)
+BUCKET_BOUND_EXPONENTS: Final = (18, 20, 22, 24, 26, 28, 30, 32, 34)
 """Upper bounds of durations, 2^n ns each: 0.26 ms, 1 ms, 4.2 ms, … 17 s."""
 LABEL_CACHE_SIZE: Final = 24_576
 """How many label texts are cached.
@@ -38,7 +38,7 @@ TOPICS_MAX: Final = 1_000
 PARTITIONS_MAX: Final = 2_000
 GROUP_TOPICS_MAX: Final = 1_000
 GROUP_PARTITIONS_MAX: Final = 5_000
-_CAPPED_KINDS: Final = (
+_CAPPED_SERIES_KINDS: Final = (
     "topics",
     "partitions",
     "group_topics",
@@ -49,7 +49,7 @@ _CAPPED_KINDS: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class LongFamily:
+class HighCardinalityFamily:
     """A metric with a series for each partition, topic, group or client.
 
     prometheus_client takes 5 to 20 µs for a line of text and needs all samples at once. Lines of
@@ -62,7 +62,7 @@ class LongFamily:
     """The samples, each as (result of `label_text`, value)."""
 
 
-Family: TypeAlias = Metric | LongFamily
+Family: TypeAlias = Metric | HighCardinalityFamily
 
 
 class Registry:
@@ -75,7 +75,7 @@ class Registry:
         return self._families
 
 
-def with_series(
+def add_samples(
     family: _CounterOrGauge, series: Iterable[tuple[Sequence[object], float]]
 ) -> _CounterOrGauge:
     """Add a sample for each (label values, value)."""
@@ -84,7 +84,7 @@ def with_series(
     return family
 
 
-def with_durations(
+def add_duration_histograms(
     family: HistogramMetricFamily, series: Iterable[tuple[Sequence[object], DurationHistogram]]
 ) -> HistogramMetricFamily:
     """Add a histogram in seconds for each (label values, durations)."""
@@ -92,7 +92,7 @@ def with_durations(
         counts = durations.buckets.copy()
         buckets = [
             (bound, sum(counts[: bits + 1]))
-            for bits, bound in zip(HISTOGRAM_BITS, _BUCKET_BOUNDS, strict=True)
+            for bits, bound in zip(BUCKET_BOUND_EXPONENTS, _BUCKET_BOUNDS, strict=True)
         ]
         buckets.append(("+Inf", sum(counts)))
         family.add_metric([str(label) for label in labels], buckets, durations.total_ns / 1e9)
@@ -108,7 +108,7 @@ def label_text(*labels: tuple[str, str]) -> str:
     return line[line.index("{") + 1 : line.rindex("}")]
 
 
-_BUCKET_BOUNDS: Final = tuple(repr(2**bits / 1e9) for bits in HISTOGRAM_BITS)
+_BUCKET_BOUNDS: Final = tuple(repr(2**bits / 1e9) for bits in BUCKET_BOUND_EXPONENTS)
 
 # The constants `TOPICS_MAX` to `GROUP_PARTITIONS_MAX` cap the series of a page. The first items up
 # to a cap get series, and the remaining items are only counted.
@@ -121,14 +121,14 @@ class OmittedSeriesCounts:
     """
 
     def __init__(self) -> None:
-        self._counts = dict.fromkeys(_CAPPED_KINDS, 0)
+        self._counts = dict.fromkeys(_CAPPED_SERIES_KINDS, 0)
 
     def note(self, kind: str, count: int) -> None:
         """Store how many items of `kind` were left out. A negative `count` is stored as 0."""
         self._counts[kind] = max(count, 0)
 
     def families(self) -> Iterator[Family]:
-        yield with_series(
+        yield add_samples(
             GaugeMetricFamily(
                 "ottla_metrics_left_out",
                 "Topics, partitions and topics of groups that have no series because a cap is "

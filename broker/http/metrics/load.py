@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from prometheus_client.core import GaugeMetricFamily
 
 from broker.api.security.session import ANONYMOUS
-from broker.http.metrics.families import Family, with_series
+from broker.http.metrics.families import Family, add_samples
 from ottla.core.health.load import BrokerLoad
 
 
@@ -34,7 +34,7 @@ def load_families(load: BrokerLoad, *, has_token: bool, is_open: bool) -> Iterat
         if has_token or (is_open and f"User:{client.user}" == ANONYMOUS)
     }
     shares["", ""] = max(0.0, load.running + load.waiting - sum(shares.values()))
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_client_utilization_ratio",
             "The part of the last minute in which the event loop served one of the busiest "

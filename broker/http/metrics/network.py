@@ -12,18 +12,24 @@ from broker.api.network.listener import Server
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.telemetry.receiver import TelemetryReceiver
 from broker.api.telemetry.series import ClientSeries
-from broker.http.metrics.families import Family, LongFamily, label_text, with_durations, with_series
+from broker.http.metrics.families import (
+    Family,
+    HighCardinalityFamily,
+    add_duration_histograms,
+    add_samples,
+    label_text,
+)
 from ottla.core.clock import Clock
 from ottla.core.errors import code_name
 from ottla.protocol.api import ApiKey
 
-_HELP: Final = "Sent by clients (KIP-714)."
+_CLIENT_METRIC_HELP: Final = "Sent by clients (KIP-714)."
 
 
 def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
     dispatcher, account = server.dispatcher, server.account
     waiting_requests, waiting_bytes = server.waiting()
-    yield with_series(
+    yield add_samples(
         CounterMetricFamily(
             "ottla_requests", "Requests of clients, by API and version.", labels=["api", "version"]
         ),
@@ -32,7 +38,7 @@ def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
             for api, version, count in dispatcher.router.requests()
         ],
     )
-    yield with_durations(
+    yield add_duration_histograms(
         HistogramMetricFamily(
             "ottla_request_duration_seconds",
             "Time from the dispatch of a request until its response was encoded, with all waits.",
@@ -40,7 +46,7 @@ def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
         ),
         [([api_label(api)], durations) for api, durations in dispatcher.router.durations()],
     )
-    yield with_series(
+    yield add_samples(
         CounterMetricFamily(
             "ottla_request_errors",
             "Error codes in responses, by API. Each partition of a request counts.",
@@ -67,7 +73,7 @@ def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
         "How often a connection was not read because too many requests were waiting.",
         account.waits,
     )
-    yield with_series(
+    yield add_samples(
         CounterMetricFamily(
             "ottla_client_throttles",
             "How often a client had to pause, by the quota that the client exceeded.",
@@ -75,7 +81,7 @@ def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
         ),
         [([kind.value], count) for kind, count in quotas.throttles.items()],
     )
-    yield with_series(
+    yield add_samples(
         CounterMetricFamily(
             "ottla_client_throttle_seconds", "How long clients had to pause.", labels=["quota"]
         ),
@@ -92,7 +98,7 @@ def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
         "Connections that were refused because of a limit or a quota.",
         server.refused,
     )
-    yield with_series(
+    yield add_samples(
         CounterMetricFamily(
             "ottla_authentications",
             "How often clients authenticated by SASL, or failed to. The mechanism is empty if the "
@@ -138,7 +144,7 @@ def telemetry_families(receiver: TelemetryReceiver, clock: Clock) -> Iterator[Fa
         "Clients that recently requested which metrics to send.",
         len(receiver.instances),
     )
-    yield with_series(
+    yield add_samples(
         CounterMetricFamily(
             "ottla_telemetry_pushes", "Metrics sent by clients, by result.", labels=["error"]
         ),
@@ -157,7 +163,7 @@ def telemetry_families(receiver: TelemetryReceiver, clock: Clock) -> Iterator[Fa
 
 
 def client_families(series: ClientSeries) -> Iterator[Family]:
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_telemetry_client_info",
             "Always 1, for each client whose metrics are shown. The labels describe the client.",
@@ -167,6 +173,7 @@ def client_families(series: ClientSeries) -> Iterator[Family]:
     for name, family in series.families():
         kind = CounterMetricFamily if family.is_counter else GaugeMetricFamily
         samples = [*family.values.items()]  # a client may send more while the page is made
-        yield LongFamily(
-            kind(name, _HELP), ((label_text(*labels), value) for labels, value in samples)
+        yield HighCardinalityFamily(
+            kind(name, _CLIENT_METRIC_HELP),
+            ((label_text(*labels), value) for labels, value in samples),
         )

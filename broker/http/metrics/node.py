@@ -15,7 +15,7 @@ from prometheus_client.core import (
     Metric,
 )
 
-from broker.http.metrics.families import Family, with_durations, with_series
+from broker.http.metrics.families import Family, add_duration_histograms, add_samples
 from broker.http.readiness import Readiness
 from broker.tls.certificates import Reloadable
 from ottla import __version__
@@ -26,7 +26,7 @@ from storage.process.memory import UNLIMITED, budget
 
 
 def node_families(node_id: int, readiness: Readiness, lag: LoopLag) -> Iterator[Family]:
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_build_info",
             "Always 1. The labels name the version.",
@@ -40,7 +40,7 @@ def node_families(node_id: int, readiness: Readiness, lag: LoopLag) -> Iterator[
         int(not readiness.reasons()),
     )
     kinds = {problem.kind for problem in readiness.problems()}
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_node_problem",
             "1 while the node has a problem of this kind. /health/ready names cause and remedy.",
@@ -58,7 +58,7 @@ def node_families(node_id: int, readiness: Readiness, lag: LoopLag) -> Iterator[
         "The limit of `ottla_memory_used_bytes`. 0: there is none.",
         0 if budget.limit_bytes == UNLIMITED else budget.used_bytes + budget.free_bytes,
     )
-    yield with_durations(
+    yield add_duration_histograms(
         HistogramMetricFamily(
             "ottla_event_loop_lag_seconds",
             "How late a timer of the event loop was, measured ten times a second.",
@@ -79,7 +79,7 @@ def node_families(node_id: int, readiness: Readiness, lag: LoopLag) -> Iterator[
 
 
 def certificate_families(certificates: Iterable[Reloadable[Any]]) -> Iterator[Family]:
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_certificate_expiry_timestamp_seconds",
             "When the certificate chain for clients or nodes expires, as a Unix timestamp.",

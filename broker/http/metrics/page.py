@@ -18,7 +18,7 @@ from prometheus_client.core import (
 )
 
 from broker.http.metrics.exposition import Encoder, encode_in_pieces, negotiate_format
-from broker.http.metrics.families import Family, with_durations
+from broker.http.metrics.families import Family, add_duration_histograms
 from broker.http.metrics.node import ProcessMetricsReader
 from broker.http.routes import HttpRequest, HttpResponse
 from storage.process.measures import DurationHistogram
@@ -64,14 +64,14 @@ class MetricsPage:
         for piece in encode_in_pieces(self._families(process), encode):
             chunks.append(piece)
             if time.perf_counter_ns() - began >= SLICE_NS:
-                longest_ns = max(longest_ns, self._record_slice(began, cpu_began))
+                longest_ns = max(longest_ns, self._record_time_slice(began, cpu_began))
                 await asyncio.sleep(0)
                 began, cpu_began = time.perf_counter_ns(), time.thread_time_ns()
         body = b"".join(chunks)
-        self._longest_ns = max(longest_ns, self._record_slice(began, cpu_began))
+        self._longest_ns = max(longest_ns, self._record_time_slice(began, cpu_began))
         return body
 
-    def _record_slice(self, began_ns: int, cpu_began_ns: int) -> int:
+    def _record_time_slice(self, began_ns: int, cpu_began_ns: int) -> int:
         """Count a slice. Return how long it occupied the loop, in ns.
 
         On a busy machine, this is more than the CPU time of the slice.
@@ -91,7 +91,7 @@ class MetricsPage:
         yield CounterMetricFamily(
             "ottla_metrics_scrape_cpu_seconds", "CPU time that pages took.", self._cpu_ns / 1e9
         )
-        yield with_durations(
+        yield add_duration_histograms(
             HistogramMetricFamily(
                 "ottla_metrics_scrape_slice_seconds",
                 "Time for which one slice of a scrape occupied the event loop.",

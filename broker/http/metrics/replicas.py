@@ -16,10 +16,10 @@ from broker.http.metrics.families import (
     PARTITIONS_MAX,
     TOPICS_MAX,
     Family,
-    LongFamily,
+    HighCardinalityFamily,
     OmittedSeriesCounts,
+    add_samples,
     label_text,
-    with_series,
 )
 from broker.replication.manager import ReplicaManager
 from broker.replication.partition import Partition
@@ -101,7 +101,7 @@ def topic_families(
     left_out.note("topics", count - TOPICS_MAX)
     for name, attribute, help in _TOPIC_COUNTERS:
         read = attrgetter(attribute)
-        yield LongFamily(
+        yield HighCardinalityFamily(
             CounterMetricFamily(name, help), ((label, read(traffic)) for label, traffic in labelled)
         )
     for name, attribute, help in _BROKER_COUNTERS:
@@ -140,7 +140,7 @@ def replica_families(
                 largest_lags.append((label, largest_lag))
         if number % ENTRIES_PER_PAUSE == 0:
             yield None
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_partitions",
             "Replicas on this broker, by role. An offline replica cannot be served.",
@@ -148,7 +148,7 @@ def replica_families(
         ),
         [([role.value], roles.count(role)) for role in Role],
     )
-    yield with_series(
+    yield add_samples(
         CounterMetricFamily(
             "ottla_replication_throttled_bytes",
             "Bytes sent (leader) and received (follower) for throttled replicas that are not in "
@@ -175,7 +175,7 @@ def replica_families(
         "Partitions led here that accept no records with acks=all.",
         under_min_isr,
     )
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_follower_lag_max_records",
             "Records that a follower has not yet confirmed, in the partition led here where it "
@@ -187,7 +187,7 @@ def replica_families(
     left_out.note("partitions", len(partitions) - PARTITIONS_MAX)
     yield from _log_families(labelled)
     yield from _isr_families(labelled)
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_partition_replica_lag_records",
             "Records of a partition led here that its slowest follower has not yet confirmed.",
@@ -197,24 +197,24 @@ def replica_families(
 
 
 def _log_families(labelled: list[tuple[str, Partition, Log]]) -> Iterator[Family]:
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_partition_log_end_offset", "The offset that the next record gets."
         ),
         ((label, log.log_end_offset) for label, _, log in labelled),
     )
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily("ottla_partition_log_start_offset", "The first offset that is kept."),
         ((label, _start_offset(partition, log)) for label, partition, log in labelled),
     )
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_partition_high_watermark",
             "All records below this offset are on all in-sync replicas.",
         ),
         ((label, partition.high_watermark) for label, partition, _ in labelled),
     )
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily("ottla_partition_size_bytes", "Size of the log segments."),
         ((label, log.size_bytes) for label, _, log in labelled),
     )
@@ -226,24 +226,24 @@ def _isr_families(labelled: list[tuple[str, Partition, Log]]) -> Iterator[Family
         for label, partition, _ in labelled
         if partition.machine.role is Role.LEADER
     ]
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily("ottla_partition_replicas", "Replicas of a partition led here."),
         ((label, len(partition.machine.replicas)) for label, partition in led),
     )
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_partition_replication_factor",
             "Replicas of a partition led here, other than those that a move is adding.",
         ),
         ((label, _replication_factor(partition)) for label, partition in led),
     )
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_partition_in_sync_replicas", "In-sync replicas of a partition led here."
         ),
         ((label, len(partition.isr)) for label, partition in led),
     )
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_partition_under_replicated",
             "1 if a partition led here has a replica out of sync, other than one that a move is "

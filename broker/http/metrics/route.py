@@ -68,7 +68,7 @@ class MetricsRoute:
         try:
             async with self._lock:
                 if self._page is None:
-                    self._page = await asyncio.to_thread(self._load)
+                    self._page = await asyncio.to_thread(self._import_metrics_page)
             return await self._page.respond(request)
         finally:
             self._scrapes.add(request.host, -1)
@@ -143,7 +143,7 @@ class MetricsRoute:
 
         self._collectors.append(collect)
 
-    def _load(self) -> MetricsPage:
+    def _import_metrics_page(self) -> MetricsPage:
         """Import everything that a page needs. It takes a tenth of a second, so it runs in a
         thread."""
         from broker.http.metrics.page import MetricsPage

@@ -21,7 +21,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from broker.http.metrics.families import (
     GROUP_TOPICS_MAX,
     Family,
-    LongFamily,
+    HighCardinalityFamily,
     OmittedSeriesCounts,
     label_text,
 )
@@ -71,12 +71,12 @@ def delivery_families(
     pairs += islice((pair for pair in counts if pair not in locked), GROUP_TOPICS_MAX - len(pairs))
     left_out.note("share_deliveries", len(counts) - len(pairs))
     shown = {pair: counts[pair] for pair in pairs}
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily("ottla_share_in_flight_records", "Records that are locked for a member."),
         ((_labels(pair), locked[pair]) for pair in shown),
     )
     for field, name, documentation in _COUNTERS:
-        yield LongFamily(
+        yield HighCardinalityFamily(
             CounterMetricFamily(name, documentation),
             [(_labels(pair), getattr(pair_counts, field)) for pair, pair_counts in shown.items()],
         )
@@ -109,14 +109,14 @@ def share_lag_families(
             else:
                 lags[pair] += state.lag(*bounds)
     left_out.note("share_lags", len(omitted))
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_share_lag_records",
             "Unfinished offsets of a share group, in the partitions whose state is stored here.",
         ),
         ((_labels(pair), lag) for pair, lag in lags.items()),
     )
-    yield LongFamily(
+    yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_share_lag_unknown_partitions",
             "Partitions that the lag leaves out, because their end or the group's start offset is "

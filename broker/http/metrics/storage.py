@@ -6,14 +6,14 @@ from collections.abc import Iterator
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
-from broker.http.metrics.families import Family, with_series
+from broker.http.metrics.families import Family, add_samples
 from storage.directories.free_space import UNLIMITED
 from storage.manager.manager import LogManager
 from storage.work_counts import WorkCounts
 
 
 def storage_families(logs: LogManager, compaction: WorkCounts) -> Iterator[Family]:
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_log_directory_online",
             "0 once the disk of a log directory has failed.",
@@ -21,7 +21,7 @@ def storage_families(logs: LogManager, compaction: WorkCounts) -> Iterator[Famil
         ),
         [([directory.path], int(not directory.offline)) for directory in logs.directories],
     )
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_log_directory_full",
             "1 while a log directory accepts no appends.",
@@ -29,7 +29,7 @@ def storage_families(logs: LogManager, compaction: WorkCounts) -> Iterator[Famil
         ),
         [([directory.path], int(directory.free_space.full)) for directory in logs.directories],
     )
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_log_directory_free_bytes",
             "Free space on the disk of a log directory, as last measured.",
@@ -41,7 +41,7 @@ def storage_families(logs: LogManager, compaction: WorkCounts) -> Iterator[Famil
             if directory.free_space.free != UNLIMITED
         ],
     )
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_log_directory_delay_seconds",
             "How long a write to a log directory takes at present, in steps; 0 below 0.05.",
@@ -49,7 +49,7 @@ def storage_families(logs: LogManager, compaction: WorkCounts) -> Iterator[Famil
         ),
         [([directory.path], directory.delay_ms / 1000) for directory in logs.directories],
     )
-    yield with_series(
+    yield add_samples(
         GaugeMetricFamily(
             "ottla_log_directory_unwritten_bytes",
             "Bytes of batches that wait in memory for the disk of a log directory.",

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
-from broker.api.security.visible_topics import WITHHELD_STEP, VisibleTopics
+from broker.api.security.visible_topics import REMEDY_STEP_FOR_HIDDEN_TOPICS, VisibleTopics
 from broker.http.site.history import Snapshot
 from broker.http.site.messages import BrokerRow
 from controller.metadata.rules import finalized_level
@@ -124,7 +124,7 @@ def _host(address: str) -> str:
     return address.rpartition(":")[0].strip("[]")
 
 
-def with_reports(
+def add_node_reports(
     facts: ClusterFacts, snapshot: Snapshot, *, visible: VisibleTopics | None
 ) -> ClusterFacts:
     """Add what the nodes have reported. `visible` is None if the user may see every topic."""
@@ -169,4 +169,4 @@ def _visible_problems(
             yield problem
         else:
             cause = f"it reports the problem {problem.kind}"
-            yield replace(problem, cause=cause).with_steps(WITHHELD_STEP)
+            yield replace(problem, cause=cause).with_steps(REMEDY_STEP_FOR_HIDDEN_TOPICS)

@@ -31,7 +31,7 @@ logger = logging.getLogger(__name__)
 PERIOD_SECONDS: Final = 2.0
 HISTORY_SECONDS: Final = 300.0
 IDLE_TIMEOUT_SECONDS: Final = 60.0
-FIRST_WAIT_SECONDS: Final = 0.6
+FIRST_SNAPSHOT_WAIT_SECONDS: Final = 0.6
 """How long a page waits for the first pulses. After that, it is rendered without their data."""
 
 
@@ -50,7 +50,7 @@ class Snapshot:
     """The state of the quorum, or None if no active controller has responded."""
 
 
-class History:
+class ClusterSampler:
     """The recent past of the cluster, from the pulses of all brokers.
 
     A broker asks for pulses only while somebody looks at its console, and for
@@ -74,7 +74,7 @@ class History:
         self._is_requested.set()
         if self._latest is None:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(FIRST_WAIT_SECONDS):
+                async with asyncio.timeout(FIRST_SNAPSHOT_WAIT_SECONDS):
                     await self._has_snapshot.wait()
         return self._latest
 

@@ -14,7 +14,14 @@ import ssl
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
-from broker.http.routes import API, CONSOLE, OPENAPI, REGISTRY_JSON, is_registry, registry_error
+from broker.http.routes import (
+    API_PATH,
+    CONSOLE_PATH,
+    OPENAPI_PATH,
+    REGISTRY_MEDIA_TYPE,
+    is_registry,
+    registry_error,
+)
 from broker.http.site.base_path import without_base
 from broker.http.site.sessions import Sessions
 from broker.server.settings import NodeSettings
@@ -69,8 +76,8 @@ class LazySite:
         path = without_base(path, self._base)
         return (
             is_registry(path)
-            or path in ("/", CONSOLE, OPENAPI)
-            or path.startswith((CONSOLE + "/", API + "/"))
+            or path in ("/", CONSOLE_PATH, OPENAPI_PATH)
+            or path.startswith((CONSOLE_PATH + "/", API_PATH + "/"))
         )
 
     async def run(self) -> None:
@@ -112,7 +119,7 @@ class LazySite:
 
     async def _refuse(self, scope: Scope, send: Send, status: int, detail: str) -> None:
         if is_registry(without_base(scope["path"], self._base)):
-            media_type, body = REGISTRY_JSON, registry_error(status, detail)
+            media_type, body = REGISTRY_MEDIA_TYPE, registry_error(status, detail)
         else:
             fields = {"title": HTTPStatus(status).phrase, "status": status, "detail": detail}
             media_type, body = "application/problem+json", json.dumps(fields).encode() + b"\n"

@@ -1,7 +1,7 @@
 """Authenticates the users of the console and the HTTP API, as a Kafka listener would.
 
 A user presents a password, a token, a client certificate, or a login at an OpenID provider. A
-successful check returns a `Proof`, which contains the verified principal and its groups, and this
+successful check returns a `VerifiedIdentity`, which contains the verified principal and its groups, and this
 module turns the proof into a `Login`.
 
 A *cut-off* is an administrator's revocation of a user's access. It also ends the logins and tokens
@@ -27,7 +27,7 @@ from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
     AuthenticationUnavailable,
     Challenge,
-    Proof,
+    VerifiedIdentity,
 )
 from broker.api.security.sasl.plain import PlainExchange
 from broker.api.security.session import ANONYMOUS, Session
@@ -38,9 +38,9 @@ from broker.ports.fair_share import ItemsByOwner
 from ottla.core.clock import client_timestamp_ms, node_timestamp_ms
 from ottla.protocol.api import ApiKey
 
-CACHED_CHECKS_MAX: Final = 1_000
+CACHED_LOGINS_MAX: Final = 1_000
 """The most checks of passwords and tokens that are cached. Each check costs milliseconds."""
-CHECK_CACHE_MS: Final = 60_000
+LOGIN_CACHE_MS: Final = 60_000
 SIGN_ON_MECHANISM: Final = "OIDC"
 """The name that single sign-on uses in place of a SASL mechanism's name."""
 _CUT_OFF_MESSAGE: Final = "an administrator has cut this user off"
@@ -89,13 +89,13 @@ class Authenticator:
         self._clock = gateway.broker.services.clock
         self._metadata = gateway.broker.services.metadata
         self._credentials = Credentials(self._metadata)
-        self._derivations = KeyDeriver()
+        self._key_deriver = KeyDeriver()
         self._secret = secrets.token_bytes()
         self._checks: dict[bytes, tuple[int, asyncio.Task[Login | Problem]]] = {}
         self._checks_by_host: ItemsByOwner[bytes] = ItemsByOwner()
         offered = {} if listener.sasl is None else listener.sasl.mechanisms
-        self._bearer = offered.get("OAUTHBEARER")
-        self.accepts_tokens = self._bearer is not None
+        self._new_bearer_exchange = offered.get("OAUTHBEARER")
+        self.accepts_tokens = self._new_bearer_exchange is not None
         self.accepts_passwords = any(name != "OAUTHBEARER" for name in offered)
 
     def refusal(self, detail: str | None = None) -> Problem:
@@ -127,14 +127,14 @@ class Authenticator:
         expires = ssl.cert_time_to_seconds(str((tls.getpeercert() or {})["notAfter"]))
         if not self._metadata.state.admits(principal):
             raise self.refusal(_CUT_OFF_MESSAGE)
-        login = self._create_login(Proof(principal, expires_timestamp_ms=expires * 1000))
+        login = self._create_login(VerifiedIdentity(principal, expires_timestamp_ms=expires * 1000))
         if not login.is_valid():
             raise self.refusal("the client's certificate has expired")
         self._audit_login(principal, "SSL", host)
         return login
 
     def anonymous(self) -> Login:
-        return self._create_login(Proof(ANONYMOUS))
+        return self._create_login(VerifiedIdentity(ANONYMOUS))
 
     def resume(self, session: ConsoleSession, is_open: Callable[[], bool]) -> Login | None:
         """Return the login of a session, or None if it has ended.
@@ -167,9 +167,9 @@ class Authenticator:
         until_ms, check = self._checks.get(key, (0, None))
         if check is None or now_ms >= until_ms or (check.done() and not _is_valid(check.result())):
             check = asyncio.create_task(self._check_header(authorization, host))
-            self._checks[key] = now_ms + CHECK_CACHE_MS, check
+            self._checks[key] = now_ms + LOGIN_CACHE_MS, check
             self._checks_by_host.add(key, host)
-            if len(self._checks) > CACHED_CHECKS_MAX:
+            if len(self._checks) > CACHED_LOGINS_MAX:
                 oldest = next(iter(self._checks_by_host.items_of_largest_owner()))
                 self._checks_by_host.discard(oldest)
                 del self._checks[oldest]
@@ -184,18 +184,18 @@ class Authenticator:
         digest = self._credential_digest(
             user
         )  # read before the check, since the password may change during it
-        exchange = PlainExchange(self._credentials, self._derivations, host)
+        exchange = PlainExchange(self._credentials, self._key_deriver, host)
         step = exchange.step(f"\0{user}\0{password}".encode(errors="replace"))
         return self._create_login(await self._authenticate(step, "PLAIN", host, user), digest)
 
     async def by_token(self, token: str, host: str) -> Login:
-        if self._bearer is None:
+        if self._new_bearer_exchange is None:
             raise self.refusal()
         message = f"n,,\x01auth=Bearer {token}\x01\x01"
-        step = self._bearer().step(message.encode(errors="replace"))
+        step = self._new_bearer_exchange().step(message.encode(errors="replace"))
         return self._create_login(await self._authenticate(step, "OAUTHBEARER", host))
 
-    async def by_provider(self, proving: Awaitable[Proof], host: str) -> Login:
+    async def by_provider(self, proving: Awaitable[VerifiedIdentity], host: str) -> Login:
         return self._create_login(await self._authenticate(proving, SIGN_ON_MECHANISM, host))
 
     async def _check_header(self, authorization: str, host: str) -> Login | Problem:
@@ -213,15 +213,19 @@ class Authenticator:
             return problem
 
     async def _authenticate(
-        self, step: Awaitable[Challenge | Proof], mechanism: str, host: str, user: str | None = None
-    ) -> Proof:
+        self,
+        step: Awaitable[Challenge | VerifiedIdentity],
+        mechanism: str,
+        host: str,
+        user: str | None = None,
+    ) -> VerifiedIdentity:
         """Await an authentication step, apply its delay, and log and count its outcome.
 
         `user` is the name that came with a password.
         """
         try:
             proof = await step
-            assert isinstance(proof, Proof)
+            assert isinstance(proof, VerifiedIdentity)
             await self._apply_login_delay(host, user, is_right=True)
             self._check_admitted(proof)
         except AuthenticationUnavailable as error:
@@ -241,7 +245,7 @@ class Authenticator:
         self._audit_login(proof.principal, mechanism, host)
         return proof
 
-    def _check_admitted(self, proof: Proof) -> None:
+    def _check_admitted(self, proof: VerifiedIdentity) -> None:
         """Raise AuthenticationFailed if the user is cut off, or its token is older than a cut-off.
 
         The caller must create the `Login` without an await after this check. A cut-off that arrived
@@ -279,7 +283,7 @@ class Authenticator:
         if self._listener.sasl is not None and mechanism != SIGN_ON_MECHANISM:
             self._listener.sasl.outcomes[mechanism, is_right] += 1
 
-    def _create_login(self, proof: Proof, credential_digest: bytes = b"") -> Login:
+    def _create_login(self, proof: VerifiedIdentity, credential_digest: bytes = b"") -> Login:
         login = Login(
             proof.principal,
             lambda: self._is_login_valid(login),

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any, Final
 from urllib.parse import unquote
 
-from broker.http.routes import REGISTRY_JSON
+from broker.http.routes import REGISTRY_MEDIA_TYPE
 from ottla.core.security.acls import Operation
 from ottla.schemas.state import RegistryState, Version, references_of, scopes_of
 
@@ -37,8 +37,8 @@ PermissionCheck = Callable[[Operation, str], bool]
 
 
 def media_type(accept: str) -> str:
-    offered = (REGISTRY_JSON, "application/vnd.schemaregistry+json", "application/json")
-    return next((candidate for candidate in offered if candidate in accept), REGISTRY_JSON)
+    offered = (REGISTRY_MEDIA_TYPE, "application/vnd.schemaregistry+json", "application/json")
+    return next((candidate for candidate in offered if candidate in accept), REGISTRY_MEDIA_TYPE)
 
 
 def response_fields(version: Version, *, by_id: bool = False) -> dict[str, Any]:

@@ -28,9 +28,17 @@ from authlib.oidc.core import CodeIDToken
 from joserfc import jwk, jws, jwt
 from joserfc.errors import JoseError
 
-from broker.api.security.sasl.claims import lacks_verification, proof_of, with_user_info
-from broker.api.security.sasl.exchange import AuthenticationFailed, AuthenticationUnavailable, Proof
-from broker.api.security.sasl.key_sets import BYTES_MAX, USER_AGENT
+from broker.api.security.sasl.claims import (
+    identity_from_claims,
+    lacks_email_or_phone_verification,
+    with_user_info,
+)
+from broker.api.security.sasl.exchange import (
+    AuthenticationFailed,
+    AuthenticationUnavailable,
+    VerifiedIdentity,
+)
+from broker.api.security.sasl.key_sets import KEY_SET_BYTES_MAX, USER_AGENT
 from broker.api.security.sasl.settings import OAuthSettings
 from broker.server.settings.exposure import is_secure_url
 from broker.settings.node import SignOnSettings
@@ -96,7 +104,7 @@ class Provider:
             code_challenge_method="S256",
         )
 
-    def prove(self, attempt: LoginAttempt, response: Mapping[str, str]) -> Proof:
+    def prove(self, attempt: LoginAttempt, response: Mapping[str, str]) -> VerifiedIdentity:
         """Redeem the code in `response`, and return the user's verified principal and groups.
 
         `response` is the query with which the browser has returned. The caller has checked its
@@ -113,19 +121,21 @@ class Provider:
         wanted = filter(None, (settings.user_claim, settings.groups_claim))
         if "userinfo_endpoint" in provider and (
             not all(_has_claim(claims, claim) for claim in wanted)
-            or lacks_verification(claims, settings.user_claim)  # as in Okta's short ID tokens
+            or lacks_email_or_phone_verification(
+                claims, settings.user_claim
+            )  # as in Okta's short ID tokens
         ):
             user_info = self._user_info(provider, tokens)
             if user_info.get("sub") != claims["sub"]:
                 raise _login_error("the provider's UserInfo describes another user")
             claims = with_user_info(claims, user_info, settings.user_claim)
         try:
-            proof = proof_of(claims, self._principal_settings)
+            proof = identity_from_claims(claims, self._principal_settings)
         except AuthenticationFailed as error:
             raise _login_error(error.cause) from None
         # An ID token expires within minutes and only proves this login. Its issue and expiry times
         # are dropped, so that they do not limit the console session.
-        return Proof(proof.principal, groups=proof.groups)
+        return VerifiedIdentity(proof.principal, groups=proof.groups)
 
     def _fetch_configuration(self) -> dict[str, Any]:
         configuration = self._fetch(self._issuer + "/.well-known/openid-configuration")
@@ -232,7 +242,7 @@ class Provider:
             with opener.open(request, timeout=REQUEST_SECONDS_MAX) as response:
                 while piece := response.read1(64 * 1024):
                     body += piece
-                    if len(body) > BYTES_MAX or time.monotonic() > deadline_s:
+                    if len(body) > KEY_SET_BYTES_MAX or time.monotonic() > deadline_s:
                         raise OSError("the response is too large or too slow")
         except OSError as error:
             reason = error.reason if isinstance(error, urllib.error.URLError) else error
@@ -287,7 +297,7 @@ def _verify_token(id_token: str, key_set: Mapping[str, Any]) -> jwt.Token:
     A set may repeat a key id, and may contain keys of unknown kinds.
     """
     registry = jws.JWSRegistry(algorithms=_ALGORITHMS, strict_check_header=False)
-    registry.max_header_length = registry.max_payload_length = BYTES_MAX
+    registry.max_header_length = registry.max_payload_length = KEY_SET_BYTES_MAX
     key_id = jws.extract_compact(id_token.encode(), registry=registry).headers().get("kid")
     for entry in key_set["keys"]:
         if isinstance(entry, dict) and key_id in (None, entry.get("kid")):

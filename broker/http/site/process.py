@@ -35,8 +35,8 @@ START_SECONDS_MAX: Final = 120.0
 On a busy machine, the start can take longer than `SILENT_SECONDS_MAX`. With that limit, the process
 would be killed each time before it is ready.
 """
-FRAMES_PER_TURN: Final = 8
-_START_CODE: Final = "from broker.web.main import main; main(sys.argv[1])"
+FRAMES_PER_LOOP_ITERATION: Final = 8
+_CHILD_PYTHON_CODE: Final = "from broker.web.main import main; main(sys.argv[1])"
 _ALLOCATOR_ENVIRONMENT: Final = {
     "MALLOC_MMAP_THRESHOLD_": "4194304",
     "MALLOC_TRIM_THRESHOLD_": "8388608",
@@ -142,7 +142,7 @@ class WebProcess:
         ours, theirs = socket.socketpair()
         with ours, theirs:
             process = await asyncio.create_subprocess_exec(
-                *python_command(_START_CODE, __version__),
+                *python_command(_CHILD_PYTHON_CODE, __version__),
                 env={**_ALLOCATOR_ENVIRONMENT, **os.environ},
                 stdin=theirs.fileno(),
                 stdout=asyncio.subprocess.DEVNULL,
@@ -189,7 +189,7 @@ class WebProcess:
                 silence.reschedule(None)
             if (inbox := self._inboxes.get(request_id)) is not None:
                 inbox.put_nowait((call_id, call))
-            if count % FRAMES_PER_TURN == 0:
+            if count % FRAMES_PER_LOOP_ITERATION == 0:
                 await asyncio.sleep(0)
 
     def _start_silence_timeout(self) -> None:

@@ -60,7 +60,7 @@ def sender_of(peer: str, scheme: str, headers: Headers, trusted: Sequence[Networ
     Raises Problem 400 if those headers are invalid, because rights may depend on the address.
     """
     authority = headers.get("host", "")
-    if not (trusted and may_come_from_proxy(headers) and _is_in_networks(peer, trusted)):
+    if not (trusted and has_proxy_headers(headers) and _is_in_networks(peer, trusted)):
         return Sender(peer, scheme, authority)
     address = peer
     for text in reversed(_header_values(headers, _FORWARDED_FOR)):
@@ -84,7 +84,7 @@ def proxy_fault(peer: str, headers: Headers, trusted: Sequence[Network], origin:
     if referer is not None and referer.startswith(origin + "/"):
         return None
     if not _is_in_networks(peer, trusted):
-        is_proxy = may_come_from_proxy(headers)
+        is_proxy = has_proxy_headers(headers)
         return f"the proxy at {peer} is not in http.trusted.proxies" if is_proxy else None
     faults = []
     if _FORWARDED_PROTO not in headers:
@@ -95,7 +95,7 @@ def proxy_fault(peer: str, headers: Headers, trusted: Sequence[Network], origin:
     return f"the proxy at {peer} {' and '.join(faults)}" if faults else None
 
 
-def may_come_from_proxy(headers: Headers) -> bool:
+def has_proxy_headers(headers: Headers) -> bool:
     return any(name in headers for name in _PROXY_HEADERS)
 
 

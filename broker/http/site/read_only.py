@@ -30,7 +30,7 @@ _CLIENT_ID_POSITION: Final = 8
 """The position of the client id in a request, after the API key, version and correlation id."""
 
 
-def is_change(operation: Operation, resource: ResourceType) -> bool:
+def is_mutating_operation(operation: Operation, resource: ResourceType) -> bool:
     """Whether the operation can change the cluster.
 
     Reading a group counts as a change, because that right allows joining it and committing its

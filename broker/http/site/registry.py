@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
 from broker.http.gateway.gateway import Gateway
-from broker.http.routes import REGISTRY_ID, REGISTRY_VERSION
+from broker.http.routes import REGISTRY_ID_PATH, REGISTRY_VERSION_PATH
 from broker.http.site import look_ups
 from broker.http.site.messages import Reply, Request, Respond
 from broker.http.site.problems import EXPECTED_ERRORS, Problem
@@ -93,14 +93,14 @@ class RegistryRelay:
         """Return the response to a request about the registry itself, or None for
         other requests."""
         path = request.path.strip("/")
-        if path not in ("", REGISTRY_ID, REGISTRY_VERSION):
+        if path not in ("", REGISTRY_ID_PATH, REGISTRY_VERSION_PATH):
             return None
         if request.method not in ("GET", "HEAD"):
             raise Problem(405, "HTTP 405 Method Not Allowed; this path accepts GET")
         fields: dict[str, object] = {}
-        if path == REGISTRY_VERSION:
+        if path == REGISTRY_VERSION_PATH:
             fields = {"version": __version__, "commitId": "unknown"}
-        elif path == REGISTRY_ID:
+        elif path == REGISTRY_ID_PATH:
             cluster_id = self._gateway.broker.settings.cluster_id
             clusters = {"kafka-cluster": cluster_id, "schema-registry-cluster": "schema-registry"}
             fields = {"id": "", "scope": {"path": [], "clusters": clusters}}

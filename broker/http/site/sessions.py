@@ -35,7 +35,7 @@ SESSIONS_MAX: Final = 5_000
 SESSIONS_PER_USER_MAX: Final = 20
 ENDED_SESSIONS_MAX: Final = 20_000
 RECHECK_MS: Final = 5_000
-SHARE_SECONDS_MAX: Final = 2.0
+SYNC_TIMEOUT_SECONDS: Final = 2.0
 """How long a request waits for another broker, which may hang without being fenced yet."""
 
 
@@ -77,13 +77,13 @@ class SessionTable:
             id=update.id, has_ended=update.id in self._ended
         )
 
-    def is_due(self, session_id: bytes, now_ms: int) -> bool:
+    def needs_broker_sync(self, session_id: bytes, now_ms: int) -> bool:
         """Whether the session must be compared with the other brokers before it is used."""
         checked_ms = self._checked_ms.get(session_id)
         is_recent = checked_ms is not None and now_ms - checked_ms < RECHECK_MS
         return not is_recent and session_id not in self._ended
 
-    def on_checked(self, session_id: bytes, now_ms: int) -> None:
+    def on_synced_with_brokers(self, session_id: bytes, now_ms: int) -> None:
         if session_id in self._sessions:
             self._checked_ms[session_id] = now_ms
 
@@ -136,7 +136,7 @@ class Sessions:
 
     async def find(self, cookie: str) -> ConsoleSession | None:
         session_id = _session_id_of(cookie)
-        if cookie and self.table.is_due(session_id, self._services.clock.now_ms()):
+        if cookie and self.table.needs_broker_sync(session_id, self._services.clock.now_ms()):
             await self._sync_with_brokers(ConsoleSession(id=session_id))
         return self.table.find(session_id)
 
@@ -149,7 +149,7 @@ class Sessions:
 
         async def compare(broker_id: int) -> None:
             with contextlib.suppress(ProtocolError, TimeoutError):
-                async with asyncio.timeout(SHARE_SECONDS_MAX):
+                async with asyncio.timeout(SYNC_TIMEOUT_SECONDS):
                     self.table.merge(await self._gateway.share_session(broker_id, known))
 
         state = services.metadata.state
@@ -160,7 +160,7 @@ class Sessions:
                 if not broker.fenced and broker.broker_id != services.node_id
             ]
             await asyncio.gather(*map(compare, others))
-        self.table.on_checked(update.id, services.clock.now_ms())
+        self.table.on_synced_with_brokers(update.id, services.clock.now_ms())
 
 
 def _session_id_of(cookie: str) -> bytes:

@@ -15,14 +15,14 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final, TypeVar
 from urllib.parse import quote, unquote
 
-from broker.api.security.sasl.exchange import Proof
+from broker.api.security.sasl.exchange import VerifiedIdentity
 from broker.http.site.openid import LoginAttempt, Provider
 from broker.http.site.problems import Problem
 from broker.settings.node import SignOnSettings
 
 T = TypeVar("T")
 
-TARGET_CHARACTERS_MAX: Final = 1_500
+REDIRECT_TARGET_CHARACTERS_MAX: Final = 1_500
 """The longest target in a cookie. nginx refuses a response whose headers exceed 4 KiB."""
 THREADS_MAX: Final = 8
 THREADS_PER_ADDRESS_MAX: Final = 4
@@ -32,23 +32,25 @@ THREADS_PER_ADDRESS_MAX: Final = 4
 class SignOn:
     """Begins and completes logins at the provider. Methods raise Problem or `Provider`'s errors."""
 
-    ATTEMPT_SECONDS: Final = 900
+    ATTEMPT_LIFETIME_SECONDS: Final = 900
 
     def __init__(self, settings: SignOnSettings, *, requires_verified_email: bool = False) -> None:
         self._provider = Provider(settings, requires_verified_email=requires_verified_email)
         self._threads = ThreadPoolExecutor(THREADS_MAX, "sign-on")
-        self._running: Counter[str] = Counter()
+        self._threads_by_address: Counter[str] = Counter()
 
     async def begin(self, redirect_uri: str, target: str, host: str) -> tuple[str, str, str]:
         """Return the provider's URL, and the name and the value of the attempt's cookie."""
         attempt, target = LoginAttempt(redirect_uri), quote(target, errors="replace")
         url = await self._run(host, lambda: self._provider.login_url(attempt))
-        value = f"{attempt.secret}:{target if len(target) <= TARGET_CHARACTERS_MAX else ''}"
+        value = (
+            f"{attempt.secret}:{target if len(target) <= REDIRECT_TARGET_CHARACTERS_MAX else ''}"
+        )
         return url, self.cookie_name(attempt.value("state")), value
 
     async def prove(
         self, redirect_uri: str, query: Mapping[str, str], cookie: str, host: str
-    ) -> Proof:
+    ) -> VerifiedIdentity:
         """Verify the provider's response `query`, and return the identity of the user.
 
         `cookie` is the value that `begin` returned, and `host` is the client's address.
@@ -69,12 +71,12 @@ class SignOn:
         return "ottla-login-" + state.encode().hex()[:24]
 
     async def _run(self, host: str, work: Callable[[], T]) -> T:
-        if self._running[host] >= THREADS_PER_ADDRESS_MAX:
+        if self._threads_by_address[host] >= THREADS_PER_ADDRESS_MAX:
             raise Problem(429, "too many logins from your address are in progress; try again")
-        self._running[host] += 1
+        self._threads_by_address[host] += 1
 
         def release(done: asyncio.Future[T]) -> None:
-            self._running -= Counter([host])
+            self._threads_by_address -= Counter([host])
             if not done.cancelled():
                 done.exception()  # marks the error as retrieved, in case nobody awaits it
 

@@ -23,19 +23,26 @@ from starlette.types import Receive, Scope, Send
 from broker.api.network.listener import Listener
 from broker.api.security.sasl.exchange import AuthenticationUnavailable
 from broker.control.commands import run_while_client_waits
-from broker.http.connection import CONNECTION
+from broker.http.connection import CONNECTION_STATE_KEY
 from broker.http.gateway.gateway import Gateway, QuotaExceeded
 from broker.http.needs import needs_confirmation
-from broker.http.routes import API, CONSOLE, OPENAPI, REGISTRY_JSON, is_registry, registry_error
+from broker.http.routes import (
+    API_PATH,
+    CONSOLE_PATH,
+    OPENAPI_PATH,
+    REGISTRY_MEDIA_TYPE,
+    is_registry,
+    registry_error,
+)
 from broker.http.site import messages, read_only
 from broker.http.site.base_path import without_base
 from broker.http.site.guards import check_host, check_origin
-from broker.http.site.history import History
+from broker.http.site.history import ClusterSampler
 from broker.http.site.logins import Authenticator, Login
 from broker.http.site.messages import BODY_BYTES_MAX, SIGN_ON_CALLBACK_PATH, Failure, Reply, Respond
 from broker.http.site.problems import EXPECTED_ERRORS, PROBLEM_JSON, Problem, problem_of
 from broker.http.site.process import WebProcess
-from broker.http.site.proxies import Sender, may_come_from_proxy, proxy_fault, sender_of
+from broker.http.site.proxies import Sender, has_proxy_headers, proxy_fault, sender_of
 from broker.http.site.registry import RegistryRelay, asks_for_json
 from broker.http.site.sessions import Sessions
 from broker.http.site.views import UserView
@@ -62,7 +69,7 @@ _SECURITY_HEADERS: Final = {
     "referrer-policy": "same-origin",
     "cache-control": "no-store",
 }
-_STATIC: Final = CONSOLE + "/static/"
+_STATIC_PATH_PREFIX: Final = CONSOLE_PATH + "/static/"
 _CREDENTIAL_HEADERS: Final = ("authorization", "cookie")
 
 
@@ -96,7 +103,7 @@ class WebSite:
                 requires_verified_email=settings.sasl.oauth.requires_verified_email,
             )
         self._secret = secrets.token_hex()
-        self.history = History(gateway)
+        self.history = ClusterSampler(gateway)
         # Browsers send a cookie to all ports of a host. The cluster id in the name keeps the
         # cookies of several clusters on one host apart.
         self.cookie_name = f"ottla-{settings.cluster_id[:8]}"
@@ -132,9 +139,9 @@ class WebSite:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         request = Request(scope, receive)
-        exchange = _Exchange(self, request, send)
+        exchange = _SiteRequest(self, request, send)
         try:
-            if (location := self._check(request, exchange)) is not None:
+            if (location := self._check_and_find_redirect(request, exchange)) is not None:
                 await exchange.respond(Respond(307, {"location": location}, b"", has_more=False))
                 return
             if needs_confirmation(exchange.path):
@@ -143,19 +150,25 @@ class WebSite:
             bytes_max = LOGIN_FORM_BYTES_MAX if exchange.login is None else BODY_BYTES_MAX
             principal = None if exchange.login is None else exchange.login.principal
             owner = owner_of(principal, exchange.sender.address)
-            scope["state"][CONNECTION].set_owner(owner)
+            scope["state"][CONNECTION_STATE_KEY].set_owner(owner)
             async with self._receive_body(request, bytes_max, owner) as body:
                 relay = self._registry.relay if exchange.is_registry else self._process.relay
                 await relay(exchange.message(body), exchange.serve, exchange.respond)
         except Problem as problem:
             if exchange.has_begun:
-                scope["state"][CONNECTION].abandon()
+                scope["state"][CONNECTION_STATE_KEY].abandon()
                 return
             media_type, body = PROBLEM_JSON, problem.json()
             if exchange.is_registry:
-                media_type, body = REGISTRY_JSON, registry_error(problem.status, problem.detail)
+                media_type, body = (
+                    REGISTRY_MEDIA_TYPE,
+                    registry_error(problem.status, problem.detail),
+                )
             elif not exchange.is_api and "text/html" in request.headers.get("accept", ""):
-                media_type, body = "text/html; charset=utf-8", problem.page(self.base + CONSOLE)
+                media_type, body = (
+                    "text/html; charset=utf-8",
+                    problem.page(self.base + CONSOLE_PATH),
+                )
             headers = {**problem.headers, "content-type": media_type}
             await exchange.respond(Respond(problem.status, headers, body, False))
 
@@ -168,7 +181,7 @@ class WebSite:
         key = self.settings.cluster_id if principal is None else cookie or self._secret
         return hmac.digest(key.encode(), repr(principal).encode(), "sha256").hex()
 
-    async def _require_current_metadata(self, exchange: _Exchange) -> None:
+    async def _require_current_metadata(self, exchange: _SiteRequest) -> None:
         """Raise Problem 503 unless this broker's metadata is known to be current.
 
         This precedes authentication, because users and credentials are part of the metadata.
@@ -180,7 +193,7 @@ class WebSite:
                 "be old; ask another broker, or run 'ottla doctor'",
             )
 
-    def _check(self, request: Request, exchange: _Exchange) -> str | None:
+    def _check_and_find_redirect(self, request: Request, exchange: _SiteRequest) -> str | None:
         """Check the request's scheme, host and origin. Returns a URL to redirect to, or None."""
         web, is_api = self.settings.web, exchange.is_api
         if not (web.api if is_api else web.console):
@@ -200,9 +213,13 @@ class WebSite:
                 check_host(direct.authority, web.allowed_hosts)
             check_host(sender.authority, web.allowed_hosts)
         check_origin(request.method, {**headers, "host": sender.authority}, is_page=not is_api)
-        return f"{self.base}{CONSOLE}/" if exchange.path in ("/", CONSOLE) and not is_api else None
+        return (
+            f"{self.base}{CONSOLE_PATH}/"
+            if exchange.path in ("/", CONSOLE_PATH) and not is_api
+            else None
+        )
 
-    def _https_redirect_url(self, request: Request, exchange: _Exchange) -> str:
+    def _https_redirect_url(self, request: Request, exchange: _SiteRequest) -> str:
         """Return the https:// address to which a browser is redirected.
 
         Raises Problem 403 for an API request, and whenever the redirect could cause a loop.
@@ -225,14 +242,14 @@ class WebSite:
         if (
             exchange.is_api
             or request.method != "GET"
-            or may_come_from_proxy(request.headers)
-            or (exchange.path == CONSOLE + "/" and not is_own_port)
+            or has_proxy_headers(request.headers)
+            or (exchange.path == CONSOLE_PATH + "/" and not is_own_port)
         ):
             raise Problem(
                 403,
                 f"this broker requires TLS; use https:// with the same port. Otherwise {advice}",
             )
-        return f"https://{sender.authority}{self.base}{CONSOLE}/"
+        return f"https://{sender.authority}{self.base}{CONSOLE_PATH}/"
 
     @contextlib.asynccontextmanager
     async def _receive_body(
@@ -281,7 +298,7 @@ def _is_unsafe_after_disconnect(call: object) -> bool:
     return int.from_bytes(call.frame[:2]) not in (ApiKey.PRODUCE, ApiKey.INIT_PRODUCER_ID)
 
 
-class _Exchange:
+class _SiteRequest:
     """One request: its user, the calls of the web process for it, and its response."""
 
     def __init__(self, site: WebSite, request: Request, send: Send) -> None:
@@ -300,7 +317,9 @@ class _Exchange:
         self.is_registry = is_registry(self.path) or (
             self.path == "/" and asks_for_json(request.headers)
         )
-        self.is_api = self.is_registry or self.path == OPENAPI or self.path.startswith(API + "/")
+        self.is_api = (
+            self.is_registry or self.path == OPENAPI_PATH or self.path.startswith(API_PATH + "/")
+        )
         self.login: Login | None = None
         self.has_begun = False
 
@@ -315,10 +334,10 @@ class _Exchange:
         `login` stays None, and the web process shows the login form.
         """
         site, logins = self._site, self._site.logins
-        if self.path == OPENAPI:
+        if self.path == OPENAPI_PATH:
             return
         if not self.sender.is_forwarded:  # a proxy's certificate does not identify its users
-            connection = self._request.scope["state"][CONNECTION]
+            connection = self._request.scope["state"][CONNECTION_STATE_KEY]
             self.login = logins.by_certificate(connection.certificate(), self._host)
         if self.login is None and not site.exposure.needs_login:
             self.login = logins.anonymous()
@@ -363,7 +382,7 @@ class _Exchange:
         """Execute one call of the web process, and return its result or failure."""
         result = failure = None
         try:
-            closed = self._request.scope["state"][CONNECTION].closed
+            closed = self._request.scope["state"][CONNECTION_STATE_KEY].closed
             if closed.is_set() and _is_unsafe_after_disconnect(call):
                 raise Problem(400, "the client has closed its connection")
             result = await run_while_client_waits(closed.is_set, self._execute_call(call))
@@ -432,7 +451,7 @@ class _Exchange:
             reason = f"single sign-on is not available: {error}"
             log.warning(self._host, f"client at {self._host}", reason)
             raise Problem(503, reason) from None
-        self._set_cookie(name, value, SIGN_ON_CALLBACK_PATH, sign_on.ATTEMPT_SECONDS)
+        self._set_cookie(name, value, SIGN_ON_CALLBACK_PATH, sign_on.ATTEMPT_LIFETIME_SECONDS)
         return url
 
     async def _finish_sign_on(self) -> str:
@@ -455,7 +474,7 @@ class _Exchange:
             raise Problem(404, "this broker has no single sign-on; set http.oidc.issuer")
         return (
             self._site.sign_on,
-            f"{self.sender.origin()}{self._site.base}{CONSOLE}{SIGN_ON_CALLBACK_PATH}",
+            f"{self.sender.origin()}{self._site.base}{CONSOLE_PATH}{SIGN_ON_CALLBACK_PATH}",
         )
 
     def _set_cookie(
@@ -466,7 +485,9 @@ class _Exchange:
         It has SameSite=lax, because the browser would not send a strict cookie on its return from a
         provider.
         """
-        cookie = f"{name}={value}; HttpOnly; Path={self._site.base}{CONSOLE}{path}; SameSite=lax"
+        cookie = (
+            f"{name}={value}; HttpOnly; Path={self._site.base}{CONSOLE_PATH}{path}; SameSite=lax"
+        )
         if seconds is not None:
             cookie += f"; Max-Age={seconds}"
         if self.sender.scheme == "https":
@@ -476,7 +497,11 @@ class _Exchange:
     def _audit_read(self) -> None:
         site, login = self._site, self.login
         audit = site.gateway.broker.audit
-        if audit is not None and login is not None and not self.path.startswith(_STATIC):
+        if (
+            audit is not None
+            and login is not None
+            and not self.path.startswith(_STATIC_PATH_PREFIX)
+        ):
             session = site.gateway.session(login.principal, self._host, site.exposure.listener_name)
             audit.note_read_http(session, self.path)
 

@@ -23,8 +23,8 @@ from broker.api.security.visible_topics import VisibleTopics
 from broker.generated.gateway_pb2 import SchemasResponse
 from broker.http.gateway.gateway import Gateway
 from broker.http.site import messages, read_only
-from broker.http.site.health import broker_rows, count_replicas, metadata_facts, with_reports
-from broker.http.site.history import History, Snapshot
+from broker.http.site.health import add_node_reports, broker_rows, count_replicas, metadata_facts
+from broker.http.site.history import ClusterSampler, Snapshot
 from broker.http.site.logs import collect_log_facts
 from broker.http.site.messages import AccessRules, Disk, Health, Lags, TopicRow
 from broker.http.site.problems import Problem
@@ -35,7 +35,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.definitions import lagging_replicas
 from ottla.core.health.unseen import Reason, UncheckedPart
 from ottla.core.text.units import time_text
-from ottla.tools.local.doctor import SOME_TOPICS, diagnose
+from ottla.tools.local.doctor import HIDDEN_TOPICS_LABEL, diagnose
 from storage.process.slicing import Work, for_each, paced, pause, run_coroutine
 
 AUDIT_TAIL_BYTES: Final = 512 * 1024
@@ -48,7 +48,7 @@ class UserView:
     """
 
     def __init__(
-        self, gateway: Gateway, history: History, settings: NodeSettings, session: Session
+        self, gateway: Gateway, history: ClusterSampler, settings: NodeSettings, session: Session
     ) -> None:
         self._gateway = gateway
         self._history = history
@@ -69,7 +69,7 @@ class UserView:
             return _schema_records(await self._gateway.schemas.read(call.log_id, call.offset))
         if isinstance(call, messages.AppendSchemas):
             return _schema_records(await self._append_schemas(call))
-        return await run_coroutine(self._report(call))
+        return await run_coroutine(self._dispatch_call(call))
 
     async def _append_schemas(self, call: messages.AppendSchemas) -> SchemasResponse:
         from broker.schemas.rights import actions_of
@@ -97,7 +97,7 @@ class UserView:
                 for action in actions:
                     audit.note_registry_change(self._session, *action, error=outcome)
 
-    async def _report(self, call: Any) -> object:
+    async def _dispatch_call(self, call: Any) -> object:
         match call:
             case messages.CheckRights(operation, resource, names) if self._is_blocked_by_read_only(
                 operation, resource
@@ -143,7 +143,7 @@ class UserView:
         raise TypeError(f"there is no call {type(call).__name__}")
 
     def _is_blocked_by_read_only(self, operation: Operation, resource: ResourceType) -> bool:
-        return self._settings.web.read_only and read_only.is_change(operation, resource)
+        return self._settings.web.read_only and read_only.is_mutating_operation(operation, resource)
 
     def _is_allowed(
         self, operation: Operation, resource: ResourceType, name: str | None = CLUSTER_NAME
@@ -245,10 +245,10 @@ class UserView:
             health.restore_point = self._restore_point()
             visible = None
             if len(topics) < len(all_topics):
-                facts = replace(facts, unseen=[UncheckedPart(SOME_TOPICS, Reason.RIGHTS)])
+                facts = replace(facts, unseen=[UncheckedPart(HIDDEN_TOPICS_LABEL, Reason.RIGHTS)])
                 visible = VisibleTopics(self._services.authorizer, self._session, state.topic_ids)
             if snapshot is not None:
-                facts = with_reports(facts, snapshot, visible=visible)
+                facts = add_node_reports(facts, snapshot, visible=visible)
         else:
             subject = "the controllers and the problems of the nodes"
             facts = replace(facts, unseen=[UncheckedPart(subject, Reason.RIGHTS)])

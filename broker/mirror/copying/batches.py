@@ -46,7 +46,7 @@ APPEND_BATCHES_MAX: Final = 512
 """
 BATCH_BYTES_MAX: Final = 100 << 20
 """The largest batch that followers accept. `max.message.bytes` does not apply to a copy."""
-GAP_MAX: Final = 1 << 40
+GAP_OFFSETS_MAX: Final = 1 << 40
 """The largest gap that is filled, in offsets. A gap needs a segment for each 2**31 offsets."""
 _PRODUCER_ID_POSITION: Final = 43
 _MIRRORED_BIT_POSITION: Final = _PRODUCER_ID_POSITION + 1
@@ -101,8 +101,8 @@ def first_offset(data: Buffer) -> int | None:
 
 
 def fill_gap(base_offset: int, end_offset: int, leader_epoch: int) -> bytearray:
-    """Return empty batches for [base_offset, end_offset). Raises CannotCopy beyond GAP_MAX."""
-    if end_offset - base_offset > GAP_MAX:
+    """Return empty batches for [base_offset, end_offset). Raises CannotCopy beyond GAP_OFFSETS_MAX."""
+    if end_offset - base_offset > GAP_OFFSETS_MAX:
         raise CannotCopy(
             f"the source skips from offset {base_offset} to {end_offset}. Check its log for damage"
         )

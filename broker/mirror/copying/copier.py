@@ -17,7 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.control.commands import await_controller
-from broker.mirror.copying.partition_copy import MISSED_DELETIONS, CopyReport, PartitionCopy
+from broker.mirror.copying.partition_copy import MISSED_TOMBSTONES_TEXT, CopyReport, PartitionCopy
 from broker.mirror.copying.routing import Router
 from broker.mirror.source import Source
 from broker.mirror.source_network import slow_response_bytes
@@ -122,7 +122,10 @@ class Copier:
                 if topic.revision != before.revision:
                     # If the reason still applies, the next response sets it again.
                     copy.stop_reason = ""
-                    if MISSED_DELETIONS in before.reason and topic.state is MirrorState.MIRRORING:
+                    if (
+                        MISSED_TOMBSTONES_TEXT in before.reason
+                        and topic.state is MirrorState.MIRRORING
+                    ):
                         copy.lag.begin_first_pass(self._context.clock.now_ms())
                 self._copies[partition] = copy, topic
                 return
@@ -213,7 +216,7 @@ class Copier:
         metadata_start_offsets: dict[tuple[Uuid, int], int] = {}
 
         def follow(copy: PartitionCopy) -> None:
-            if (offset := copy.due_start_offset()) is None:
+            if (offset := copy.start_offset_to_advance_to()) is None:
                 return
             if needs_start_offset_in_metadata(
                 partition := copy.partition

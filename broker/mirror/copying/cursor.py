@@ -27,11 +27,11 @@ from typing import Final, NamedTuple, TypeAlias
 from broker.mirror.copying.batches import CannotCopy
 from broker.mirror.copying.comparison import Comparison
 
-TRUNCATED_AFTER_MS: Final = 3_000
+ASSUME_SOURCE_TRUNCATED_AFTER_MS: Final = 3_000
 """How long the source may report the copy's end offset as out of range before it counts as
 truncated. A leader that was just replaced does so briefly.
 """
-GAP_AFTER_MS: Final = 10_000
+ASSUME_OFFSET_GAP_AFTER_MS: Final = 10_000
 """How long responses must stay empty before the cursor assumes a gap in the source's offsets.
 
 An Ottla source also sends empty responses for 5 s during a repair.
@@ -172,7 +172,7 @@ class Cursor:
         problem = f"the source was truncated: it ends before offset {copy.end}, the copy's end"
         if self._refused_since_ms is None:
             self._refused_since_ms = now_ms
-        if now_ms - self._refused_since_ms >= TRUNCATED_AFTER_MS:
+        if now_ms - self._refused_since_ms >= ASSUME_SOURCE_TRUNCATED_AFTER_MS:
             raise CannotCopy(f"{problem}. {_REMEDY}")
         return Wait(problem)
 
@@ -263,7 +263,7 @@ class Cursor:
         """Handle an empty response for an offset below the source's high watermark."""
         if self._empty_since_ms is None:
             self._empty_since_ms = now_ms
-        if now_ms - self._empty_since_ms < GAP_AFTER_MS:
+        if now_ms - self._empty_since_ms < ASSUME_OFFSET_GAP_AFTER_MS:
             return None
         if is_compacted and offset < copy.end:
             self.on_compared(copy, Comparison(copy.end, 0))

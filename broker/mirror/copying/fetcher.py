@@ -46,13 +46,13 @@ if TYPE_CHECKING:
     from ottla.core.clock import Clock
 
 RESPONSE_BYTES_MAX: Final = 8 << 20
-LINK_BYTES_MAX: Final = 24 << 20
+LINK_BUFFERED_BYTES_MAX: Final = 24 << 20
 """The byte limit that the fetchers of one link share on one broker.
 
 It applies to their responses, and separately to their recent appends that are not committed yet.
 """
-RECENT_APPEND_MS: Final = 2_000
-"""How long an uncommitted append counts against LINK_BYTES_MAX. After that, it delays only its own
+APPEND_COUNTS_AS_BUFFERED_MS: Final = 2_000
+"""How long an uncommitted append counts against LINK_BUFFERED_BYTES_MAX. After that, it delays only its own
 partition.
 """
 WAIT_MS_MAX: Final = 500
@@ -72,10 +72,10 @@ The other partitions are then fetched every WAIT_MS_MAX.
 """
 IDLE_PERIOD_MS_MAX: Final = 60_000
 """After this time a full request follows, even if the session has reported nothing."""
-_IDLE_MS: Final = 100
+_IDLE_WAIT_MS: Final = 100
 _OPEN_SESSION: Final = 0
 _NO_SESSION: Final = -1
-_QUOTA_MS_MAX: Final = 30_000
+_QUOTA_WAIT_MS_MAX: Final = 30_000
 _LAST_EPOCH_VERSION: Final = 12
 _TOPIC_ID_VERSION: Final = 13
 _PARTITIONS_PER_TURN: Final = 100
@@ -98,7 +98,7 @@ class LinkLimits:
 
     @property
     def bytes_per_fetcher(self) -> int:
-        return LINK_BYTES_MAX // self.fetcher_count
+        return LINK_BUFFERED_BYTES_MAX // self.fetcher_count
 
     @property
     def response_bytes(self) -> int:
@@ -155,7 +155,7 @@ class Fetcher:
         self._limits = limits
         self._clock = clock
         self._on_failure = on_failure
-        self._all_due_ms = 0
+        self._next_all_partitions_fetch_ms = 0
         self._connection: Connection | None = None  # only the source's thread uses it
         self._session_id = 0
         self._was_idle = False
@@ -174,7 +174,7 @@ class Fetcher:
                     wait_ms = await self._fetch()
                 except SourceError as error:
                     self._fail_all(error.message)
-                    wait_ms = _IDLE_MS
+                    wait_ms = _IDLE_WAIT_MS
                 except Exception as error:  # the error must not stop other fetchers and links
                     self._fail_all(unexpected_problem(error))
                     wait_ms = UNEXPECTED_RETRY_MS
@@ -189,19 +189,21 @@ class Fetcher:
             return min(wait_ms, WAIT_MS_MAX)
         # A request costs both sides time for each partition, so small responses are spaced out.
         interval_ms = min(5 + len(self.routes) // 5, WAIT_MS_MAX)
-        recent = sum(copy.uncommitted_bytes(began_ms - RECENT_APPEND_MS) for copy in self.routes)
+        recent = sum(
+            copy.uncommitted_bytes(began_ms - APPEND_COUNTS_AS_BUFFERED_MS) for copy in self.routes
+        )
         if recent >= limits.bytes_per_fetcher:
             return interval_ms / 4
         self._idle_period = IdlePeriod(began_ms)
         fetches, is_urgent = await self._select_partitions(began_ms)
         if not fetches:
-            return interval_ms if is_urgent else _IDLE_MS
+            return interval_ms if is_urgent else _IDLE_WAIT_MS
         poll_ms = min(max(WAIT_MS_MAX, 2 * len(fetches)), POLL_MS_MAX)
         bytes_max = min(limits.response_bytes, self._source.response_bytes)
         request = FetchRequest(max_wait_ms=poll_ms, min_bytes=1, max_bytes=bytes_max)
         if is_urgent or self._session_id:
             request.max_wait_ms, request.min_bytes = TIERED_WAIT_MS, 0
-        elif any(fetch.copy.may_read_tiered for fetch in fetches):
+        elif any(fetch.copy.may_need_tiered_read for fetch in fetches):
             request.max_wait_ms = TIERED_WAIT_MS
         responses, quota_ms = await self._source.call(self._send_full_fetch, fetches, request)
         self._idle_period.confirmed_ms = self._clock.now_ms()
@@ -217,10 +219,13 @@ class Fetcher:
         if size < COMPARISON_READ_BYTES:
             if not (is_urgent or any(fetch.is_time_critical for fetch in fetches)):
                 interval_ms = max(interval_ms, STEADY_INTERVAL_MS)
-            left_ms, self._all_due_ms = began_ms + interval_ms - self._clock.now_ms(), began_ms
-        elif self._all_due_ms == began_ms:  # this request named all partitions
-            self._all_due_ms = self._clock.now_ms() + WAIT_MS_MAX
-        return max(0, left_ms, min(quota_ms, _QUOTA_MS_MAX))
+            left_ms, self._next_all_partitions_fetch_ms = (
+                began_ms + interval_ms - self._clock.now_ms(),
+                began_ms,
+            )
+        elif self._next_all_partitions_fetch_ms == began_ms:  # this request named all partitions
+            self._next_all_partitions_fetch_ms = self._clock.now_ms() + WAIT_MS_MAX
+        return max(0, left_ms, min(quota_ms, _QUOTA_WAIT_MS_MAX))
 
     async def _wait_for_change(self, poll_ms: int) -> int:
         """Poll the session until something changes.
@@ -256,11 +261,14 @@ class Fetcher:
                 topic = copy.partition.topic, route.topic_id
                 fetches.append(_PartitionFetch(copy, topic, copy.request(route.leader_epoch)))
 
-        if now_ms < self._all_due_ms and len(self.routes) > BACKLOG_PARTITIONS_MAX:
+        if (
+            now_ms < self._next_all_partitions_fetch_ms
+            and len(self.routes) > BACKLOG_PARTITIONS_MAX
+        ):
             backlogged = (copy for copy in self.routes if copy.has_backlog)
             await for_each(islice(backlogged, BACKLOG_PARTITIONS_MAX), add)
         if not fetches:
-            self._all_due_ms = now_ms
+            self._next_all_partitions_fetch_ms = now_ms
             await for_each(self.routes, add)
         return fetches, is_urgent
 

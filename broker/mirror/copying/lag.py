@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Final
 
-FIRST_PASS_MS: Final = 60_000
+INITIAL_COPY_GRACE_MS: Final = 60_000
 """The time that a first pass may take even if `delete.retention.ms` is shorter.
 
 Otherwise a topic with `delete.retention.ms=0` could never be copied.
@@ -26,10 +26,10 @@ class Lag:
     All times are monotonic, so neither the timestamps of records nor other clocks matter.
     """
 
-    __slots__ = ("_first_pass_ms", "_samples", "complete_ms")
+    __slots__ = ("_first_pass_ms", "_samples", "last_caught_up_ms")
 
     def __init__(self, complete_ms: int) -> None:
-        self.complete_ms = complete_ms
+        self.last_caught_up_ms = complete_ms
         """The copy has all records that the source had at this time, or the copy began then."""
         self._first_pass_ms: int | None = None
         self._samples: list[tuple[int, int]] = []  # (source's end, time), both ascending
@@ -39,7 +39,7 @@ class Lag:
         self._first_pass_ms = now_ms
 
     def note(self, *, position: int, source_end: int, now_ms: int) -> None:
-        """Add a sample of the copy's position and the source's end, and update `complete_ms`."""
+        """Add a sample of the copy's position and the source's end, and update `last_caught_up_ms`."""
         samples = self._samples
         while samples and samples[-1][0] >= source_end:
             samples.pop()
@@ -48,13 +48,15 @@ class Lag:
             del samples[min(inner, key=lambda index: samples[index + 1][1] - samples[index - 1][1])]
         samples.append((source_end, now_ms))
         while samples and samples[0][0] <= position:
-            self.complete_ms = samples.pop(0)[1]
+            self.last_caught_up_ms = samples.pop(0)[1]
         if not samples:
             self._first_pass_ms = None
 
     def may_miss_deletions(self, delete_retention_ms: int, now_ms: int) -> bool:
         """Whether the source may have removed tombstones that the copy has not reached."""
         began_ms = self._first_pass_ms
-        if began_ms is not None and now_ms - began_ms <= max(delete_retention_ms, FIRST_PASS_MS):
+        if began_ms is not None and now_ms - began_ms <= max(
+            delete_retention_ms, INITIAL_COPY_GRACE_MS
+        ):
             return False
-        return now_ms - self.complete_ms > delete_retention_ms
+        return now_ms - self.last_caught_up_ms > delete_retention_ms

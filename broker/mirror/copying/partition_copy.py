@@ -34,7 +34,7 @@ from broker.mirror.copying.cursor import (
     Wait,
 )
 from broker.mirror.copying.lag import Lag
-from broker.replication.leader.copied_batches import append_mirrored, begin_at
+from broker.replication.leader.copied_batches import append_mirrored, start_log_at
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.protocol.messages.fetch_request import FetchPartition
 from storage.log.expiry import age_start_ms
@@ -46,14 +46,14 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-PARTITION_BYTES: Final = 2 << 20
+PARTITION_FETCH_BYTES_MAX: Final = 2 << 20
 """The most bytes that a response has for one partition, unless its first batch is larger."""
 UNCOMMITTED_BYTES_MAX: Final = 4 << 20
 """A partition with this many uncommitted bytes is not fetched. Followers read that much from the
 leader's memory.
 """
 COMPARISON_READ_BYTES: Final = 256 << 10
-LAST_BATCH_BYTES_MIN: Final = 4 << 10
+LAST_BATCH_FIRST_FETCH_BYTES: Final = 4 << 10
 """The first guess at the size of a copy's last batch, which is fetched for a comparison.
 
 A small size lets one response contain the last batches of all partitions. The guess grows until the
@@ -63,7 +63,7 @@ RETRY_MS: Final = 500
 UNEXPECTED_RETRY_MS: Final = 5_000
 POLL_MS_MAX: Final = 2_000
 """How long an idle source may delay its response to a request for many partitions."""
-MISSED_DELETIONS: Final = "the copy fell behind by more than delete.retention.ms"
+MISSED_TOMBSTONES_TEXT: Final = "the copy fell behind by more than delete.retention.ms"
 _TRACKED_APPENDS_MAX: Final = 16
 
 
@@ -155,7 +155,7 @@ class PartitionCopy:
         self._request: FetchPartition | None = None
         self._end_offset = 0  # the log end that the response to `_request` continues
         self._retry_at_ms = 0
-        self._last_batch_bytes = LAST_BATCH_BYTES_MIN
+        self._last_batch_bytes = LAST_BATCH_FIRST_FETCH_BYTES
         self._has_cleared_problem = False  # since the copy last advanced
         self._contact_ms: int | None = None
         self._appends: list[tuple[int, int, int]] = []  # uncommitted: end offset, size, time
@@ -169,7 +169,7 @@ class PartitionCopy:
         return self.cursor.source is not None and self.cursor.source.end > self._end_offset
 
     @property
-    def may_read_tiered(self) -> bool:
+    def may_need_tiered_read(self) -> bool:
         """Whether the next records may be in the source's tiered storage.
 
         Kafka does not tier compacted topics.
@@ -204,7 +204,7 @@ class PartitionCopy:
             self._idle, period.is_over = None, True
 
     @property
-    def _span(self) -> OffsetRange:
+    def _local_offset_range(self) -> OffsetRange:
         return OffsetRange(self.partition.consumer_view.start_offset, self.partition.log_end_offset)
 
     def interrupt(self, problem: str = "") -> None:
@@ -257,10 +257,13 @@ class PartitionCopy:
         if self._leader_epoch != self.partition.leader_epoch:
             self._leader_epoch = self.partition.leader_epoch
             self.interrupt()
-        copy = self._span
+        copy = self._local_offset_range
         offset, self._end_offset = self.cursor.fetch_offset(copy), copy.end
         if offset >= copy.end:
-            bytes_max, self._last_batch_bytes = PARTITION_BYTES, LAST_BATCH_BYTES_MIN
+            bytes_max, self._last_batch_bytes = (
+                PARTITION_FETCH_BYTES_MAX,
+                LAST_BATCH_FIRST_FETCH_BYTES,
+            )
         elif offset == copy.end - 1:
             bytes_max = self._last_batch_bytes
         else:
@@ -274,7 +277,7 @@ class PartitionCopy:
         )
         return self._request
 
-    def expects(self, request: FetchPartition) -> bool:
+    def is_request_current(self, request: FetchPartition) -> bool:
         """Return whether the response to `request` still applies. Check again after each await."""
         partition = self.partition
         return (
@@ -286,13 +289,15 @@ class PartitionCopy:
         )
 
     async def apply(self, request: FetchPartition, fetched: FetchedPartition) -> None:
-        if not self.expects(request):
+        if not self.is_request_current(request):
             return
         self._contact_ms = now_ms = self._clock.now_ms()
         try:
             match action := self._decide(request.fetch_offset, fetched, now_ms):
                 case None if not fetched.is_crowded_out:
-                    self._last_batch_bytes = min(4 * self._last_batch_bytes, PARTITION_BYTES)
+                    self._last_batch_bytes = min(
+                        4 * self._last_batch_bytes, PARTITION_FETCH_BYTES_MAX
+                    )
                 case Wait(problem):
                     self._retry_later(problem)
                     return
@@ -300,7 +305,7 @@ class PartitionCopy:
                     await self._compare(request, fetched.data)
                 case Append(begin_offset):
                     if begin_offset:
-                        begin_at(self.partition, begin_offset)
+                        start_log_at(self.partition, begin_offset)
                         self._end_offset = begin_offset
                     await self._copy(request, fetched)
                 case FillGap():
@@ -324,7 +329,7 @@ class PartitionCopy:
             if self.starts_below_source:
                 self._on_due(self.partition)
 
-    def due_start_offset(self) -> int | None:
+    def start_offset_to_advance_to(self) -> int | None:
         """Return the offset to which the copy's start must rise to follow the source, or None."""
         if not self.starts_below_source:
             return None
@@ -337,7 +342,7 @@ class PartitionCopy:
         self._apply_idle_period(is_over=False)
         partition, source, now_ms = self.partition, self.cursor.source, self._clock.now_ms()
         contact_age_ms = None if self._contact_ms is None else now_ms - self._contact_ms
-        behind_ms = now_ms - self.lag.complete_ms
+        behind_ms = now_ms - self.lag.last_caught_up_ms
         keeps_up = self.is_verified and behind_ms == contact_age_ms and behind_ms < 2 * POLL_MS_MAX
         return CopyReport(
             topic=partition.topic,
@@ -374,7 +379,7 @@ class PartitionCopy:
             self.problem, self._has_cleared_problem = "", not has_advanced
 
     def _decide(self, offset: int, fetched: FetchedPartition, now_ms: int) -> Action:
-        copy = self._span
+        copy = self._local_offset_range
         if copy.start == copy.end:
             self.lag.begin_first_pass(now_ms)
         if fetched.is_out_of_range:
@@ -402,12 +407,12 @@ class PartitionCopy:
             )
         if comparison.end_offset == offset:
             raise DecodeError(f"no batch continues offset {offset}")
-        if self.expects(request):
-            self.cursor.on_compared(self._span, comparison)
+        if self.is_request_current(request):
+            self.cursor.on_compared(self._local_offset_range, comparison)
 
     async def _copy(self, request: FetchPartition, fetched: FetchedPartition) -> None:
         data, began_offset = fetched.data, self._end_offset
-        while first_offset(data) is not None and self.expects(request):
+        while first_offset(data) is not None and self.is_request_current(request):
             piece = convert_batches(
                 data,
                 self._end_offset,
@@ -439,7 +444,7 @@ class PartitionCopy:
             and self.lag.may_miss_deletions(config.delete_retention_ms, now_ms)
         ):
             raise CannotCopy(
-                f"{MISSED_DELETIONS}, and the source has compacted records after offset "
+                f"{MISSED_TOMBSTONES_TEXT}, and the source has compacted records after offset "
                 f"{self._end_offset}. The copy could keep deleted keys or aborted records. Accept "
                 f"that with 'ottla mirror resume NAME --topic TOPIC', or {RECOPY_REMEDY}"
             )

@@ -46,8 +46,8 @@ if TYPE_CHECKING:
     from broker.mirror.syncing.runner import Runners
 
 INTERVAL_MS: Final = 3_000
-IDLE_MS_PER_PARTITION: Final = 15
-IDLE_MS_MAX: Final = 15_000
+COLLECT_INTERVAL_MS_PER_PARTITION: Final = 15
+COLLECT_INTERVAL_MS_MAX: Final = 15_000
 """The longest interval for a large link without lag. `status` always collects fresh data."""
 LEADER_CALL_MS_MAX: Final = 3_000
 UNHEALTHY_GRACE_MS: Final = 15_000
@@ -253,7 +253,7 @@ def _collect_interval_ms(found: LinkStatus | None) -> int:
     if found is None or found.problems or not found.has_caught_up(0):
         return INTERVAL_MS
     count = sum(topic.partition_count for topic in found.topics)
-    return max(INTERVAL_MS, min(count * IDLE_MS_PER_PARTITION, IDLE_MS_MAX))
+    return max(INTERVAL_MS, min(count * COLLECT_INTERVAL_MS_PER_PARTITION, COLLECT_INTERVAL_MS_MAX))
 
 
 def no_such_topic(link: str, topic: str) -> ProtocolError:

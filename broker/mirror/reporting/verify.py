@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from broker.archive.notes import Notes, join_names
 from broker.coordinators.groups.requests import FetchRequest as OffsetsRequest
-from broker.mirror.long_calls import long_action
+from broker.mirror.long_calls import as_long_running_action
 from broker.mirror.reporting.monitor import no_such_topic
 from broker.mirror.reporting.verify_records import PartitionComparison, compare_records
 from broker.mirror.source import Source, SourceError
@@ -64,11 +64,15 @@ class Verifier:
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
         self._calls = asyncio.Semaphore(CALLS_MAX)
-        context.actions[Action.VERIFY] = long_action(
+        context.actions[Action.VERIFY] = as_long_running_action(
             lambda call: run_coroutine(self._compare(call)), Selection
         )
-        context.actions[Action.VERIFY_RECORDS] = long_action(self._compare_range, RecordRange)
-        context.actions[Action.VERIFY_RANGES] = long_action(self._compare_ranges, RecordRanges)
+        context.actions[Action.VERIFY_RECORDS] = as_long_running_action(
+            self._compare_range, RecordRange
+        )
+        context.actions[Action.VERIFY_RANGES] = as_long_running_action(
+            self._compare_ranges, RecordRanges
+        )
         context.serve(_GROUPS_CALL, self._list_groups)
         context.serve(_OFFSETS_CALL, self._group_offsets)
 
@@ -197,7 +201,7 @@ class Verifier:
             yield settings
         else:
             defaults = topics.local_defaults(self._context)
-            expected_configs = topics.followed_settings(
+            expected_configs = topics.settings_synced_from_source(
                 source_topic.name, settings, defaults, notes
             )
             local_configs = state.configs.get((TOPIC, source_topic.name), {})

@@ -60,7 +60,7 @@ The time suffices to log in to a distant cluster, and is short because a lost so
 a failover.
 """
 LEADER_WAIT_MS_MAX: Final = 10_000
-MARKER_SPREAD_MS: Final = 60_000
+TRANSACTION_MARKER_SPREAD_MS: Final = 60_000
 """A source may write the markers of one transaction this far apart, as during an election."""
 
 
@@ -176,11 +176,15 @@ class Failover:
         has_all = not faults and len(names) == len(
             select_topics(self._context.state, self._request.name)
         )
-        doubtful_ms = _complete_timestamp_ms(tails.values()) - MARKER_SPREAD_MS if has_all else 0
+        doubtful_ms = (
+            _complete_timestamp_ms(tails.values()) - TRANSACTION_MARKER_SPREAD_MS if has_all else 0
+        )
         context = self._context
         defaults, timestamp_ms = local_defaults(context), context.clock.timestamp_ms()
         for name in paced(names - {name for name, _ in faults}):
-            note = with_tails(read_promotion_note(topics[name]), by_topic[name], doubtful_ms)
+            note = with_log_ends_and_transactions(
+                read_promotion_note(topics[name]), by_topic[name], doubtful_ms
+            )
             topic_configs = context.state.configs.get((TOPIC, name), {})
             config = LogConfig.from_topic_configs({**defaults, **topic_configs})
             if _is_outdated(note, by_topic[name], config, timestamp_ms):
@@ -189,7 +193,9 @@ class Failover:
         return measured, faults
 
 
-def with_tails(note: PromotedTopic, tails: Sequence[LogTail], doubtful_ms: int) -> PromotedTopic:
+def with_log_ends_and_transactions(
+    note: PromotedTopic, tails: Sequence[LogTail], doubtful_ms: int
+) -> PromotedTopic:
     """Return the note with the ends and the transactions of the topic's partitions.
 
     A transaction that ended after `doubtful_ms` is listed as doubtful: its records or markers in

@@ -57,11 +57,11 @@ class SourceFinding:
     clusters accept writes.
     """
     is_reversed: bool = False
-    is_overtaken: bool = False
+    is_source_promoted_later: bool = False
     """Whether the source has followed this cluster since the switch, and was promoted again."""
     is_circular: bool = False
     """Whether the source of a reversed link has forgotten its promotion, and follows again."""
-    uncopied: frozenset[str] = frozenset()
+    unmirrored_topics: frozenset[str] = frozenset()
     """The topics that match a promoted link's patterns and have records at the source, but were
     never mirrored.
     """
@@ -87,7 +87,7 @@ class LateWriteWatcher:
                 "neither accepts writes",
                 steps.command_step("run {} here", "mirror", "failover", name),
             )
-        if found.is_overtaken:
+        if found.is_source_promoted_later:
             yield Problem.with_steps(
                 ProblemKind.MIRROR_SOURCE_WRITTEN,
                 f"the source of the mirror '{name}' was promoted after this cluster, so both "
@@ -95,15 +95,15 @@ class LateWriteWatcher:
                 steps.manual_step(steps.Action.CHANGE_CLIENTS, "move this cluster's clients there"),
                 steps.command_step("run {} here", "mirror", "reverse", name),
             )
-        if found.uncopied and (link := self._context.state.mirror_links.get(name)):
+        if found.unmirrored_topics and (link := self._context.state.mirror_links.get(name)):
             yield Problem.with_steps(
                 ProblemKind.MIRROR_SOURCE_WRITTEN,
                 f"the source of the mirror '{name}' has records in "
-                f"{named('topic', sorted(found.uncopied))} without a copy here",
+                f"{named('topic', sorted(found.unmirrored_topics))} without a copy here",
                 steps.manual_step(steps.Action.INVESTIGATE, "copy them with another link"),
-                exclusion_step("ignore them with {}", link, sorted(found.uncopied)).only_if(
-                    "if they are not needed"
-                ),
+                exclusion_step(
+                    "ignore them with {}", link, sorted(found.unmirrored_topics)
+                ).only_if("if they are not needed"),
             )
         if count := sum(found.late_records.values()):
             cause = (
@@ -147,19 +147,21 @@ class LateWriteWatcher:
                 if topics
                 else SourceFinding()
             )
-            if link.is_promoted and not (found.is_reversed or found.is_overtaken):
-                found = replace(found, uncopied=await self._uncopied_topics(link, source))
+            if link.is_promoted and not (found.is_reversed or found.is_source_promoted_later):
+                found = replace(found, unmirrored_topics=await self._uncopied_topics(link, source))
             elif link.generation and not link.is_promoted:
                 found = replace(found, is_circular=await self._is_circular(link, source))
         except SourceError:
-            found = replace(before, is_split_brain=False, is_circular=False, is_overtaken=False)
+            found = replace(
+                before, is_split_brain=False, is_circular=False, is_source_promoted_later=False
+            )
         self._findings[link.name] = found
         if (
             found.late_records.keys() - before.late_records.keys()
             or found.is_split_brain > before.is_split_brain
-            or found.is_overtaken > before.is_overtaken
+            or found.is_source_promoted_later > before.is_source_promoted_later
             or found.is_circular > before.is_circular
-            or found.uncopied - before.uncopied
+            or found.unmirrored_topics - before.unmirrored_topics
         ):
             for problem in self.problems(link.name):
                 logger.error("%s", problem)
@@ -248,7 +250,7 @@ def _inspect_source(
             other = read_promotion(cluster, link.name)
             is_later = other.is_complete and other.generation > link.generation
             if is_later and other.link.source_cluster_id == cluster_id:
-                return SourceFinding(is_overtaken=True)
+                return SourceFinding(is_source_promoted_later=True)
     ids = {name: topic.topic_id.hex() for name, topic in listed.found.items()}
     has_failed_over = any(topic.is_failover and topic.name in ids for topic in topics)
     return SourceFinding(

@@ -31,14 +31,14 @@ from broker.mirror.switches.standstill import (
     activity_obstacles,
     consumers_text,
     grown_partitions,
-    has_read_all,
+    has_group_committed_to_end,
     sample_source,
 )
 from broker.mirror.switches.switch_state import (
     PROMOTION_NOTE,
     SwitchRefused,
     promoted_link,
-    refuse_if_any,
+    refuse_if_obstacles,
     select_topics,
     store_switch_state,
     topics_in_state,
@@ -102,7 +102,7 @@ class Promotion:
         if any(self._mismatch_obstacles(first)) and not is_trial:
             await self._sync((), ())
             first = await self._select_and_sample()
-        refuse_if_any(self._mismatch_obstacles(first))
+        refuse_if_obstacles(self._mismatch_obstacles(first))
         active, _ = await gather_or_cancel(
             self._active_groups(), asyncio.sleep(SAMPLE_INTERVAL_MS / 1000)
         )
@@ -137,7 +137,7 @@ class Promotion:
         differences = tuple(self._runner.differences(is_final=True))
         if not self._request.topics:
             obstacles += (str(d) for d in differences if (d.kind, d.severity) == (TOPICS, PROBLEM))
-        refuse_if_any(obstacles)
+        refuse_if_obstacles(obstacles)
         notes += self._omission_notes(first)
         topics = tuple(_promoted_topic(name, copy, first) for name, copy in self._copies.items())
         if not is_trial:
@@ -149,7 +149,7 @@ class Promotion:
         if self._link.is_paused:
             raise SwitchRefused(f"the mirror is paused; run 'ottla mirror resume {name}' first")
         topics = select_topics(self._context.state, name, self._request.topics)
-        refuse_if_any(
+        refuse_if_obstacles(
             f"topic '{topic}' is {copy.state}: {copy.reason or 'its failover has not ended'}; "
             f"'ottla mirror failover {name} --topic {topic}' opens it as it is"
             for topic, copy in topics_in_state(
@@ -191,13 +191,13 @@ class Promotion:
 
     async def _check_source(self, first: SourceSample) -> None:
         latest = await sample_source(self._link, self._source, self._group_source, self._copies)
-        refuse_if_any(self._mismatch_obstacles(latest))
+        refuse_if_obstacles(self._mismatch_obstacles(latest))
         if any(activity_obstacles(first, latest)):
             try:
                 clients = await self._clients(first, latest)
             except SourceError:
                 clients = ()
-            refuse_if_any(activity_obstacles(first, latest, clients))
+            refuse_if_obstacles(activity_obstacles(first, latest, clients))
 
     async def _active_groups(self) -> list[SourceClient]:
         if not self._link.syncs_groups:
@@ -210,12 +210,13 @@ class Promotion:
         A consumer may commit less often than the source is sampled.
         """
         if not self._request.allows_members:
-            refuse_if_any(
+            refuse_if_obstacles(
                 f"group '{group.name}' has members at the source that may still commit; stop "
                 f"{consumers_text(group)}, or add --allow-members if they have ended without "
                 "leaving"
                 for group in groups
-                if self._link.selects_group(group.name) and not has_read_all(group, first)
+                if self._link.selects_group(group.name)
+                and not has_group_committed_to_end(group, first)
             )
         names = [group.name for group in groups if group.topics]
         return [f"The source still has members of {named('group', names)}."] if names else []
@@ -228,7 +229,7 @@ class Promotion:
         records. Returns notes for the report.
         """
         if not self._request.keeps_offsets:
-            refuse_if_any(
+            refuse_if_obstacles(
                 f"group '{name}' has consumed here, and its offsets differ from the source's; "
                 f"run {delete_groups_command([name])} here to copy them, or add --keep-offsets if "
                 "its consumers have moved"
@@ -263,7 +264,7 @@ class Promotion:
         _, faults = await self._tails.wait(
             self._link.name, self._copies, fault_of, DRAIN_MS_MAX, while_copying=while_copying
         )
-        refuse_if_any(fault_sentences(faults))
+        refuse_if_obstacles(fault_sentences(faults))
 
     async def _sync(self, drained: Collection[str], group_ids: Collection[str]) -> set[str]:
         clock = self._context.clock
@@ -285,7 +286,7 @@ class Promotion:
         await store_switch_state(
             context, (replace(t, state=MirrorState.PROMOTING) for t in self._copies.values())
         )
-        frozen = _frozen_topics(context, name)
+        frozen = _topics_in_final_check(context, name)
         if self._copies.keys() - frozen.keys():
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker runs the mirror")
         await self._check_source(first)
@@ -304,13 +305,13 @@ class Promotion:
 
 async def undo_promotion(context: MirrorContext, link_name: str) -> None:
     """Let the topics of a refused or interrupted promotion mirror again."""
-    frozen = _frozen_topics(context, link_name).values()
+    frozen = _topics_in_final_check(context, link_name).values()
     await store_switch_state(
         context, (replace(topic, state=MirrorState.MIRRORING) for topic in frozen)
     )
 
 
-def _frozen_topics(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic]:
+def _topics_in_final_check(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic]:
     promoting = topics_in_state(select_topics(context.state, link_name), MirrorState.PROMOTING)
     return {name: topic for name, topic in promoting.items() if PROMOTION_NOTE not in topic.notes}
 

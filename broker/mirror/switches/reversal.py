@@ -32,10 +32,13 @@ from broker.mirror.definition import changed_link, new_link
 from broker.mirror.source import Source, SourceError, missing_right_text
 from broker.mirror.switches.failover import LEADER_WAIT_MS_MAX, open_transaction_fault
 from broker.mirror.switches.late_writes import read_promotion
-from broker.mirror.switches.reversal_preview import preview_changes, rights_opening_diverged_topics
+from broker.mirror.switches.reversal_preview import (
+    acls_exposing_renamed_diverged_topics,
+    preview_changes,
+)
 from broker.mirror.switches.switch_state import (
     SwitchRefused,
-    refuse_if_any,
+    refuse_if_obstacles,
     select_topics,
     stop_cause,
     store_switch_state,
@@ -44,7 +47,7 @@ from broker.mirror.switches.switch_state import (
 from broker.mirror.switches.tails import LogTail, LogTailReader, fault_sentences, uncommitted_fault
 from broker.mirror.syncing.link_notes import with_reversal_notes
 from broker.mirror.syncing.rights import copy_denials_to_aside_name
-from broker.mirror.syncing.rights_plan import WOULD_OPEN_TEXT
+from broker.mirror.syncing.rights_plan import WOULD_EXPOSE_TOPICS_TEXT
 from broker.mirror.syncing.scope import LEFT_BEHIND_NOTE, SET_ASIDE_NOTE
 from broker.mirror.syncing.topics import is_selected, plan_mirrored_topics, read_settings
 from controller.decisions.mirror_commands import check_link
@@ -72,7 +75,7 @@ if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
 UNFINISHED_REASON: Final = "its reversal has not ended; repeat 'ottla mirror reverse'"
-ASIDE_PREFIX: Final = "diverged-"
+DIVERGED_TOPIC_PREFIX: Final = "diverged-"
 """Marks a topic that is set aside. It is a prefix so that a consumer of a pattern such as
 `orders.*` does not read the records again.
 """
@@ -176,7 +179,7 @@ class Reversal:
         leader_epochs = [p.leader_epoch for t in self._source_topics.values() for p in t.partitions]
         await store_switch_state(
             self._context,
-            [*adopted.values(), *self._topics_left_behind()],
+            [*adopted.values(), *self._promoted_topics_missing_at_source()],
             link=self._link,
             leader_epoch_min=max(leader_epochs, default=0) + 1,
         )
@@ -189,7 +192,7 @@ class Reversal:
             await self._resume_topics(
                 {n: topic for n, topic in stopped.items() if n not in diverged}
             )
-        refuse_if_any(
+        refuse_if_obstacles(
             f"topic '{name}' has just stopped; try again"
             for name in self._topics(MirrorState.STOPPED)
         )
@@ -249,7 +252,7 @@ class Reversal:
             f"this right was never copied, and would open more here than in the other cluster: "
             f"{right}; leave those topics out with --exclude-topic, or remove the right here"
             for change in self._changes
-            if change.text.startswith(WOULD_OPEN_TEXT)
+            if change.text.startswith(WOULD_EXPOSE_TOPICS_TEXT)
             for right in change.names
         ]
 
@@ -281,7 +284,7 @@ class Reversal:
             )
         return adopted
 
-    def _topics_left_behind(self) -> list[MirroredTopic]:
+    def _promoted_topics_missing_at_source(self) -> list[MirroredTopic]:
         """Return the topics of an earlier promotion here that the other cluster has
         deleted since.
         """
@@ -298,7 +301,7 @@ class Reversal:
         tails, faults = await self._tails.wait(
             self._link.name, topics, fault_of, LEADER_WAIT_MS_MAX
         )
-        refuse_if_any(fault_sentences(faults))
+        refuse_if_obstacles(fault_sentences(faults))
         ends: dict[str, list[int]] = {name: [] for name in topics}
         self._trimmed_counts.update(dict.fromkeys(topics, 0))
         for key, tail in sorted(tails.items()):
@@ -332,7 +335,10 @@ class Reversal:
             if name in incomplete:
                 reason = reason or "this cluster has deleted records that the other one keeps"
             if reason:
-                names = (f"{ASIDE_PREFIX}{n}.{name}"[:_NAME_LENGTH_MAX] for n in itertools.count(1))
+                names = (
+                    f"{DIVERGED_TOPIC_PREFIX}{n}.{name}"[:_NAME_LENGTH_MAX]
+                    for n in itertools.count(1)
+                )
                 aside_name = next(free for free in names if free not in taken)
                 taken.add(aside_name)
                 diverged[name] = DivergedTopic(name=name, aside_name=aside_name, reason=reason)
@@ -350,7 +356,7 @@ class Reversal:
         _, faults = await self._tails.wait(
             link.name, diverged, open_transaction_fault, LEADER_WAIT_MS_MAX, aborting=aborting
         )
-        refuse_if_any(fault_sentences(faults))
+        refuse_if_obstacles(fault_sentences(faults))
         replacements = [
             replace(
                 mirror,
@@ -363,7 +369,7 @@ class Reversal:
         for topic in diverged.values():
             await copy_denials_to_aside_name(context, topic.name, topic.aside_name)
         errors = await context.admin.create_topics(link.name, replacements)
-        refuse_if_any(
+        refuse_if_obstacles(
             f"topic '{name}' cannot be set aside: {sentence(e)}" for name, e in errors.items()
         )
 
@@ -389,7 +395,7 @@ class Reversal:
         _, faults = await self._tails.wait(
             self._link.name, adopted, verification_fault, 2 * LEADER_WAIT_MS_MAX, while_copying=True
         )
-        refuse_if_any(fault_sentences(faults))
+        refuse_if_obstacles(fault_sentences(faults))
 
     def _report(
         self, waiting: Collection[str], diverged: Mapping[str, DivergedTopic], sets_aside: bool
@@ -411,7 +417,7 @@ class Reversal:
         local_only = [
             name
             for name in sorted(others - {context.audit_topic})
-            if self._link.selects_topic(name) and not name.startswith(ASIDE_PREFIX)
+            if self._link.selects_topic(name) and not name.startswith(DIVERGED_TOPIC_PREFIX)
         ]
         note = (
             f"The other cluster lacks {named('topic', local_only)}. They do not become read-only."
@@ -426,9 +432,11 @@ class Reversal:
             )
         aside = (*(from_json(DivergedTopic, parsed) for parsed in earlier), *diverged.values())
         decided = (
-            change for change in self._changes if not change.text.startswith(WOULD_OPEN_TEXT)
+            change
+            for change in self._changes
+            if not change.text.startswith(WOULD_EXPOSE_TOPICS_TEXT)
         )
-        changes = (*decided, *rights_opening_diverged_topics(context, aside))
+        changes = (*decided, *acls_exposing_renamed_diverged_topics(context, aside))
         return ReverseReport(
             continued=tuple(names),
             diverged=aside,

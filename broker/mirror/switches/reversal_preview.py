@@ -49,7 +49,7 @@ async def preview_changes(
     ]
 
 
-def rights_opening_diverged_topics(
+def acls_exposing_renamed_diverged_topics(
     context: MirrorContext, topics: Iterable[DivergedTopic]
 ) -> Differences:
     """Report the ACLs that would grant access to a diverged topic only because it is renamed."""

@@ -100,7 +100,7 @@ def activity_obstacles(
             )
 
 
-def has_read_all(group: SourceClient, found: SourceSample) -> bool:
+def has_group_committed_to_end(group: SourceClient, found: SourceSample) -> bool:
     """Return whether the group has committed the end of each partition that it reads.
 
     If it has not, its members may have processed records that they have yet to commit.

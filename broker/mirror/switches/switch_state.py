@@ -43,7 +43,7 @@ class SwitchRefused(Exception):
     """A switch is refused. The arguments are the obstacles, as sentences for the operator."""
 
 
-def refuse_if_any(obstacles: Iterable[str]) -> None:
+def refuse_if_obstacles(obstacles: Iterable[str]) -> None:
     """Raise SwitchRefused if there are any obstacles."""
     if found := [*obstacles]:
         raise SwitchRefused(*found)

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Final
 from broker.mirror.calls import AdminCall
 from broker.mirror.definition import describe_link
 from broker.mirror.differences import Differences
-from broker.mirror.long_calls import LongCalls, long_action
+from broker.mirror.long_calls import LongCalls, as_long_running_action
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.failover import LEADER_WAIT_MS_MAX, Failover
 from broker.mirror.switches.promotion import Promotion, undo_promotion
@@ -36,8 +36,12 @@ from broker.mirror.switches.switch_state import (
     topics_in_state,
 )
 from broker.mirror.switches.tails import LogTailReader, fault_sentences, min_isr_fault
-from broker.mirror.syncing.findings import HAVE_READ_TEXT, STILL_COPYING_TEXT, UNKNOWN_TEXT
-from broker.mirror.syncing.link_notes import declined_marks
+from broker.mirror.syncing.findings import (
+    GROUPS_CONSUMED_LOCALLY_TEXT,
+    STILL_COPYING_TEXT,
+    SYNC_STATE_UNKNOWN_TEXT,
+)
+from broker.mirror.syncing.link_notes import digests_of_uncopied_entries
 from broker.mirror.syncing.local_groups import read_local_groups
 from broker.mirror.syncing.rights_plan import write_denial
 from controller.metadata.mirror_state import MirrorState
@@ -105,7 +109,7 @@ class SwitchService:
         self._promotions: dict[str, asyncio.Timeout] = {}
         context.actions[Action.PROMOTE] = partial(self._forward, Action.PROMOTE)
         context.actions[Action.FAILOVER] = partial(self._forward, Action.FAILOVER)
-        context.actions[Action.REVERSE] = long_action(self._reverse, ReverseRequest)
+        context.actions[Action.REVERSE] = as_long_running_action(self._reverse, ReverseRequest)
         context.actions[Action.REVERSE_EXCLUDING] = context.actions[Action.REVERSE]
         context.actions[Action.PROMOTION] = self._describe
         context.serve(_SWITCH_CALL, self._serve)
@@ -265,13 +269,17 @@ class SwitchService:
             found = await self._differences(request.name, request.topics)
         except ProtocolError:  # a broken runner must not prevent a failover
             found = []
-            group_differences.add(UNKNOWN_TEXT)
+            group_differences.add(SYNC_STATE_UNKNOWN_TEXT)
         local = await read_local_groups(
             context, select_topics(context.state, request.name, request.topics)
         )
-        warned = (difference for difference in found if difference.text.startswith(HAVE_READ_TEXT))
+        warned = (
+            difference
+            for difference in found
+            if difference.text.startswith(GROUPS_CONSUMED_LOCALLY_TEXT)
+        )
         group_differences.add(
-            f"{HAVE_READ_TEXT}, and may skip or repeat records: {{}}.",
+            f"{GROUPS_CONSUMED_LOCALLY_TEXT}, and may skip or repeat records: {{}}.",
             *local.consumed_locally.difference(*(difference.names for difference in warned)),
             severity=WARNING,
         )
@@ -317,15 +325,15 @@ class SwitchService:
     async def _describe(self, call: AdminCall) -> LinkPromotion:
         link = self._context.link(call.arguments(Selection).name)
         topics = select_topics(self._context.state, link.name)
-        visible = {name: topic for name, topic in topics.items() if call.may_see(name)}
+        visible = {name: topic for name, topic in topics.items() if call.may_see_topic(name)}
         return LinkPromotion(
             link=describe_link(link),
             generation=link.generation,
             is_complete=self._is_done(SwitchRequest(name=link.name)),
             topics=await Work(partial(promoted_topics, visible)),
             has_hidden_topics=len(visible) < len(topics),
-            declined_rights=declined_marks(link, RIGHTS),
-            declined_settings=declined_marks(link, SETTINGS),
+            declined_rights=digests_of_uncopied_entries(link, RIGHTS),
+            declined_settings=digests_of_uncopied_entries(link, SETTINGS),
         )
 
 
@@ -334,7 +342,7 @@ def _reword_for_failover(difference: Difference) -> Difference:
     if difference.kind in (RECORDS, SCHEMAS):  # drop the advice, as `stop_cause` does
         return replace(difference, text=difference.text.partition(". ")[0])
     return (
-        replace(difference, text=UNKNOWN_TEXT)
+        replace(difference, text=SYNC_STATE_UNKNOWN_TEXT)
         if difference.text == STILL_COPYING_TEXT
         else difference
     )

@@ -22,10 +22,10 @@ from broker.control.commands import split_for_commands
 from broker.mirror.differences import Differences
 from broker.mirror.source import Source, SourceError, missing_right_text
 from broker.mirror.syncing.link_notes import (
-    declined_marks,
-    digest_mark,
-    kept_marks,
-    notes_for_marks,
+    digests_of_kept_local_entries,
+    digests_of_uncopied_entries,
+    notes_for_digests,
+    short_digest,
 )
 from broker.mirror.syncing.lost import with_lost_topics
 from broker.mirror.syncing.scope import LinkScope
@@ -59,11 +59,15 @@ TIMEOUT_MS: Final = 15_000
 _DYNAMIC_GROUP_CONFIG_SOURCE: Final = 8
 _DESCRIBE_GROUPS_OF_KAFKA_4: Final = 6
 """The DescribeGroups version of Kafka 4. Earlier releases have no settings of groups."""
-_PENDING_TEXT: Final = "The link has yet to change these here: {}."
-_LOST_TEXT: Final = "These stay, since the source may have lost them with its topics: {}."
-_KEPT_TEXT: Final = "These differ from the source's, and stay for this cluster's own clients: {}."
+_PENDING_CHANGES_TEXT: Final = "The link has yet to change these here: {}."
+_MAYBE_LOST_AT_SOURCE_TEXT: Final = (
+    "These stay, since the source may have lost them with its topics: {}."
+)
+_KEPT_LOCAL_VALUES_TEXT: Final = (
+    "These differ from the source's, and stay for this cluster's own clients: {}."
+)
 _NEVER_COPIED_TEXT: Final = "These stay, since they were not copied before the reversal: {}."
-_UNREAD_QUOTAS_MARK: Final = "*quotas"
+_UNREADABLE_QUOTAS_PLACEHOLDER: Final = "*quotas"
 """The mark of all quotas, if the link may not read them. It sorts before the other marks."""
 
 
@@ -126,7 +130,7 @@ class ClientSettingsSync:
         self._is_trial = is_trial
         self._differences = Differences(SETTINGS)
         self._may_be_rebuilt: bool | None = None
-        self._marks = kept_marks(link, SETTINGS)
+        self._marks = digests_of_kept_local_entries(link, SETTINGS)
         self._kept_marks: set[str] = set()
         self._declined_marks: set[str] = set()
         self._has_read_all = True
@@ -148,9 +152,9 @@ class ClientSettingsSync:
         """Return the link's notes after `sync`."""
         kept = self._kept_marks if self._has_read_all else self._kept_marks | self._marks
         declined = self._declined_marks
-        if self._scope.has_promoted:  # a value may differ because it was changed here
-            declined = declined.intersection(declined_marks(self._link, SETTINGS))
-        return notes_for_marks(SETTINGS, declined=declined, kept=kept)
+        if self._scope.has_promoted_topics:  # a value may differ because it was changed here
+            declined = declined.intersection(digests_of_uncopied_entries(self._link, SETTINGS))
+        return notes_for_digests(SETTINGS, declined=declined, kept=kept)
 
     def _keeps_local_values(
         self, subject: str, wanted: Mapping[str, object], *, is_unread: bool = False
@@ -159,9 +163,9 @@ class ClientSettingsSync:
 
         They are kept as long as the source's values have not changed since the reversal.
         """
-        stays = is_unread or digest_mark(subject, wanted) in self._marks
+        stays = is_unread or short_digest(subject, wanted) in self._marks
         if stays:
-            self._kept_marks.add(digest_mark(subject, wanted))
+            self._kept_marks.add(short_digest(subject, wanted))
             self._differences.add(
                 _NEVER_COPIED_TEXT, subject, remedy="To change one, set it at the source."
             )
@@ -180,23 +184,23 @@ class ClientSettingsSync:
         scope, source_id = self._scope, self._link.source_cluster_id
         has_other_source = any(link.source_cluster_id != source_id for link in scope.other_links)
         if (
-            scope.has_promoted
+            scope.has_promoted_topics
             or (has_other_source and present)
-            or (scope.is_shared and may_be_local)
+            or (scope.serves_other_workloads and may_be_local)
         ):
-            self._differences.add(_KEPT_TEXT, subject)
+            self._differences.add(_KEPT_LOCAL_VALUES_TEXT, subject)
             return False
         if present.keys() - wanted.keys():
             if self._may_be_rebuilt is None:
                 scope = await with_lost_topics(self._context, self._link, source, scope)
                 self._may_be_rebuilt = scope.source_may_be_rebuilt
             if self._may_be_rebuilt:
-                self._differences.add(_LOST_TEXT, subject, severity=WARNING)
+                self._differences.add(_MAYBE_LOST_AT_SOURCE_TEXT, subject, severity=WARNING)
                 return False
         if self._is_trial and (self._link.revision or self._link.generation or present):
             change = f"{subject} (from {_values_text(present)} to {_values_text(wanted)})"
             remedy = "To keep a value, set it at the source."
-            self._differences.add(_PENDING_TEXT, change, severity=WARNING, remedy=remedy)
+            self._differences.add(_PENDING_CHANGES_TEXT, change, severity=WARNING, remedy=remedy)
         return not self._is_trial
 
     async def _sync_groups(self, source: Source) -> None:
@@ -215,7 +219,7 @@ class ClientSettingsSync:
         self.group_count = len(source_settings.by_group) + len(source_settings.errors)
         self._report_unread(source_settings)
         self._declined_marks.update(
-            digest_mark(_group_subject(g), local_settings.get(g, {}))
+            short_digest(_group_subject(g), local_settings.get(g, {}))
             for g in source_settings.errors
         )
         self._has_read_all &= not source_settings.errors
@@ -234,7 +238,7 @@ class ClientSettingsSync:
                 await self._store_group(name, wanted)
             present = self._context.state.configs.get((GROUP, name), {})
             if source_settings.by_group.get(name) and source_settings.by_group[name] != present:
-                self._declined_marks.add(digest_mark(subject, present))
+                self._declined_marks.add(short_digest(subject, present))
 
     def _report_unread(self, source_settings: SourceGroupSettings) -> None:
         if not source_settings.is_complete:
@@ -296,7 +300,7 @@ class ClientSettingsSync:
 
     async def _sync_quotas(self, source: Source) -> None:
         if (source_quotas := await self._read_quotas(source)) is None:
-            self._declined_marks.add(_UNREAD_QUOTAS_MARK)
+            self._declined_marks.add(_UNREADABLE_QUOTAS_PLACEHOLDER)
             self._has_read_all = False
             return
         local_quotas, changes = dict(self._context.state.quotas), []
@@ -305,7 +309,7 @@ class ClientSettingsSync:
             if present == wanted:
                 continue
             subject, is_default = _quota_subject(entity), all(name is None for _, name in entity)
-            is_unread = _UNREAD_QUOTAS_MARK in self._marks and not wanted
+            is_unread = _UNREADABLE_QUOTAS_PLACEHOLDER in self._marks and not wanted
             if present and self._keeps_local_values(subject, wanted, is_unread=is_unread):
                 continue
             if (USER, self._link.security.user) in entity:
@@ -323,7 +327,7 @@ class ClientSettingsSync:
                     self._report_refusal(_quota_subject(entity), message or code.name)
         for entity, values in paced(source_quotas.items()):
             if values and values != (present := self._context.state.quotas.get(entity, {})):
-                self._declined_marks.add(digest_mark(_quota_subject(entity), present))
+                self._declined_marks.add(short_digest(_quota_subject(entity), present))
 
     async def _read_quotas(self, source: Source) -> dict[QuotaEntity, dict[str, float]] | None:
         try:

@@ -40,8 +40,10 @@ from ottla.protocol.calls.mirror import (
 )
 
 STILL_COPYING_TEXT: Final = "The link is still copying topics, rights or group offsets."
-UNKNOWN_TEXT: Final = "It is unknown whether offsets, rights and settings are up to date."
-HAVE_READ_TEXT: Final = "These groups have read here"
+SYNC_STATE_UNKNOWN_TEXT: Final = (
+    "It is unknown whether offsets, rights and settings are up to date."
+)
+GROUPS_CONSUMED_LOCALLY_TEXT: Final = "These groups have read here"
 
 
 @dataclass(slots=True)
@@ -53,7 +55,7 @@ class Findings:
     settings: list[Difference] = field(default_factory=list)
     hidden_at_source: list[Difference] = field(default_factory=list)
     """What the source does not show to the link's user."""
-    kept_groups: set[str] = field(default_factory=set)
+    locally_consumed_groups: set[str] = field(default_factory=set)
     """The groups that have consumed here, and keep their own offsets."""
     forbidden_groups: set[str] = field(default_factory=set)
     extra_groups: set[str] = field(default_factory=set)
@@ -79,8 +81,8 @@ class Findings:
         If the round failed to reach a coordinator, the earlier findings are kept too.
         """
         if not groups.failures:
-            self.kept_groups, self.forbidden_groups = set(), set()
-        self.kept_groups |= groups.kept
+            self.locally_consumed_groups, self.forbidden_groups = set(), set()
+        self.locally_consumed_groups |= groups.kept
         self.forbidden_groups |= groups.found.forbidden
 
     def update_local_groups(self, local: LocalGroups, groups: CopiedGroups) -> None:
@@ -120,13 +122,13 @@ class Findings:
             remedy=f"or use {exclude_groups_command(link, sorted(self.forbidden_groups))}",
         )
         found.add(
-            f"{HAVE_READ_TEXT}, and keep offsets that differ from the source's: {{}}.",
-            *self.kept_groups,
+            f"{GROUPS_CONSUMED_LOCALLY_TEXT}, and keep offsets that differ from the source's: {{}}.",
+            *self.locally_consumed_groups,
             severity=WARNING,
             remedy="Unless their consumers have moved, run "
-            f"{delete_groups_command(sorted(self.kept_groups))} here.",
+            f"{delete_groups_command(sorted(self.locally_consumed_groups))} here.",
         )
-        extra = self.extra_groups - self.kept_groups
+        extra = self.extra_groups - self.locally_consumed_groups
         hidden = {name for name in extra if self.may_hide_groups and link.selects_group(name)}
         found.add(
             "The source may hide these groups, so their offsets here may be outdated: {}.",
@@ -164,5 +166,5 @@ def skipped_topics(link: MirrorLink, plan: TopicPlan, schemas_topic: str) -> Ite
 
 
 def plan_differences(plan: TopicPlan) -> Iterator[Difference]:
-    yield from plan.one_sided_topics
+    yield from plan.topics_in_one_cluster_only
     yield from as_notes(SETTINGS, plan.notes.sentences())

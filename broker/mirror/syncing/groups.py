@@ -69,7 +69,7 @@ class CopiedGroups:
     faults: list[str] = field(default_factory=list)
     topics: dict[str, MirroredTopic] = field(default_factory=dict)
     """The topics in which all offsets are stored."""
-    groups_beyond_copy: set[str] = field(default_factory=set)
+    groups_ahead_of_copied_records: set[str] = field(default_factory=set)
     """The groups with an offset beyond the end of a copy."""
     next_full_round_ms: int = 0
     """When all groups are sent again."""
@@ -81,7 +81,7 @@ class CopiedGroups:
         return [fault for fault in self.faults if fault not in refusals]
 
     def has_stored(self, group_id: str, commits: Commits) -> bool:
-        is_exact = group_id not in self.kept and group_id not in self.groups_beyond_copy
+        is_exact = group_id not in self.kept and group_id not in self.groups_ahead_of_copied_records
         return is_exact and self.found.offsets.get(group_id) == commits
 
 
@@ -162,7 +162,7 @@ class GroupCopier:
                 if key in ends
             ]
             if any(offset.offset > offset.end_offset for offset in offsets):
-                result.groups_beyond_copy.add(group_id)
+                result.groups_ahead_of_copied_records.add(group_id)
             if offsets and (owner := context.groups.partition_of(group_id)) is not None:
                 group = GroupCopy(group_id, group_id in found.shares, offsets)
                 by_broker[owner.leader_id].append(group)
@@ -259,7 +259,7 @@ class GroupCopier:
         view = self._context.groups.topics_view()
         changes, is_equal = {}, True
         for copy in offsets:
-            if view.mirror_periods.get(copy.topic) != copy.period:
+            if view.mirror_period_by_topic.get(copy.topic) != copy.period:
                 raise ProtocolError(ErrorCode.NOT_COORDINATOR, "a mirrored topic has changed")
             key = ShareKey(group_id, view.topics[copy.topic][0], copy.partition)
             state = states.get(key, ShareState(0, None))

@@ -26,7 +26,9 @@ from ottla.protocol.messages.describe_configs_request import (
 from ottla.protocol.messages.describe_configs_response import DescribeConfigsResponse
 
 
-def find_hidden(cluster: Cluster, link: MirrorLink, topics: Sequence[str]) -> list[Difference]:
+def find_topics_and_groups_hidden_at_source(
+    cluster: Cluster, link: MirrorLink, topics: Sequence[str]
+) -> list[Difference]:
     """Report the topics and groups that the source may hide. `topics` are names of some topics that
     exist at the source.
     """

@@ -34,31 +34,31 @@ from ottla.protocol.calls.mirror_switch import LinkPromotion
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
-MARKS_MAX: Final = 2_000
+DIGESTS_MAX: Final = 2_000
 FINDINGS_LENGTH_MAX: Final = 32 << 10
 ATTEMPTS_MAX: Final = 3
 CATCH_UP_MS: Final = 10_000
 
 
-def digest_mark(*parts: object) -> str:
+def short_digest(*parts: object) -> str:
     """Return a short digest of an ACL or a setting. `parts` are JSON values of a fixed format."""
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:16]
 
 
-def declined_marks(link: MirrorLink, kind: str) -> tuple[str, ...]:
+def digests_of_uncopied_entries(link: MirrorLink, kind: str) -> tuple[str, ...]:
     """Return the digests of the ACLs or settings of the source that the link has not copied."""
     return tuple(link.notes.get(f"declined.{kind}", "").split())
 
 
-def kept_marks(link: MirrorLink, kind: str) -> set[str]:
+def digests_of_kept_local_entries(link: MirrorLink, kind: str) -> set[str]:
     """Return the digests of the local ACLs or settings that a reversed link must not remove."""
     return {*link.notes.get(f"kept.{kind}", "").split()}
 
 
-def notes_for_marks(kind: str, *, declined: Iterable[str], kept: Iterable[str]) -> dict[str, str]:
+def notes_for_digests(kind: str, *, declined: Iterable[str], kept: Iterable[str]) -> dict[str, str]:
     return {
-        f"declined.{kind}": " ".join(sorted(declined)[:MARKS_MAX]),
-        f"kept.{kind}": " ".join(sorted(kept)[:MARKS_MAX]),
+        f"declined.{kind}": " ".join(sorted(declined)[:DIGESTS_MAX]),
+        f"kept.{kind}": " ".join(sorted(kept)[:DIGESTS_MAX]),
     }
 
 
@@ -90,7 +90,7 @@ def with_reversal_notes(link: MirrorLink, other: LinkPromotion) -> MirrorLink:
     """Return the link with the marks of the other link, and without its own earlier notes."""
     for kind, kept in ((RIGHTS, other.declined_rights), (SETTINGS, other.declined_settings)):
         link = _with_notes(
-            link, notes_for_marks(kind, declined=(), kept=kept) | findings_note(kind, ())
+            link, notes_for_digests(kind, declined=(), kept=kept) | findings_note(kind, ())
         )
     return link
 

@@ -89,7 +89,7 @@ async def _locally_moved_flags(context: MirrorContext, group: Any, topics: set[s
         if error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
             raise
         return []
-    periods = context.groups.topics_view().mirror_periods
+    periods = context.groups.topics_view().mirror_period_by_topic
     return [
         fetched.committed.mirror_period == periods.get(fetched.topic, -1)
         for fetched in filter(context.groups.is_current, offsets)

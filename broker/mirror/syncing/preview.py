@@ -17,7 +17,7 @@ from broker.mirror.differences import Differences
 from broker.mirror.source import Source, missing_right_text
 from broker.mirror.syncing.client_settings import ClientSettingsSync
 from broker.mirror.syncing.findings import plan_differences
-from broker.mirror.syncing.hidden import find_hidden
+from broker.mirror.syncing.hidden import find_topics_and_groups_hidden_at_source
 from broker.mirror.syncing.rights import sync_rights
 from broker.mirror.syncing.scope import LinkScope
 from broker.mirror.syncing.source_groups import read_groups
@@ -58,7 +58,7 @@ async def compare_client_settings(
     is_reversal: bool = False,
 ) -> list[Difference]:
     """Compare rights, quotas and group settings as if `topics` had copies. Raises SourceError."""
-    found = await source.call(find_hidden, link, [*topics])
+    found = await source.call(find_topics_and_groups_hidden_at_source, link, [*topics])
     group_ids: Collection[str] = ()
     if link.syncs_groups:
         groups = await source.call(read_groups, link.selects_group, {*topics}.__contains__)

@@ -16,14 +16,14 @@ from typing import TYPE_CHECKING, Final
 
 from broker.mirror.differences import Differences, option_command
 from broker.mirror.source import Source, SourceError, missing_right_text
-from broker.mirror.syncing.link_notes import notes_for_marks, store_notes
+from broker.mirror.syncing.link_notes import notes_for_digests, store_notes
 from broker.mirror.syncing.lost import with_lost_topics
 from broker.mirror.syncing.rights_plan import (
     RightsPlan,
+    acls_exposing_renamed_copies,
     covered_topics,
-    denials_for_aside,
+    denials_for_renamed_topic,
     plan_rights,
-    rights_opening_stopped,
 )
 from broker.mirror.syncing.scope import LinkScope, is_set_aside_name
 from controller.metadata.mirror_state import MirrorLink
@@ -79,7 +79,7 @@ async def sync_rights(
         if is_trial:
             _report_plan(link, plan, found)
         else:
-            notes = notes_for_marks(RIGHTS, declined=plan.declined, kept=plan.kept)
+            notes = notes_for_digests(RIGHTS, declined=plan.declined, kept=plan.kept)
             await store_notes(context, link, notes)
             await _apply_plan(context, link, plan, scope)
         if context.allows_if_no_acl:
@@ -100,14 +100,16 @@ async def copy_denials_to_aside_name(context: MirrorContext, name: str, aside_na
 
     Call this before the rename. Raises ProtocolError.
     """
-    await _change_acls(context, denials_for_aside(context.state.acls, name, aside_name), adds=True)
+    await _change_acls(
+        context, denials_for_renamed_topic(context.state.acls, name, aside_name), adds=True
+    )
 
 
-async def report_opened_stopped_copies(context: MirrorContext) -> Differences:
+async def report_acls_exposing_renamed_copies(context: MirrorContext) -> Differences:
     """Report ACLs that grant access to a former copy only because `--copy-anew` has renamed it."""
     found, names = Differences(RIGHTS), [*filter(is_set_aside_name, context.state.topic_ids)]
     if names and context.has_authorizer:
-        rights = rights_opening_stopped([*context.state.acls], names)
+        rights = acls_exposing_renamed_copies([*context.state.acls], names)
         found.add(
             "These rights cover the new name of a stopped copy, but not its former name: {}.",
             *await asyncio.to_thread(lambda: [*map(str, rights)]),

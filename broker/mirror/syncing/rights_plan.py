@@ -35,7 +35,11 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from broker.mirror.differences import Differences, option_command, quoted_command_step
-from broker.mirror.syncing.link_notes import declined_marks, digest_mark, kept_marks
+from broker.mirror.syncing.link_notes import (
+    digests_of_kept_local_entries,
+    digests_of_uncopied_entries,
+    short_digest,
+)
 from broker.mirror.syncing.scope import LinkScope, is_set_aside_name
 from controller.metadata.mirror_state import MirrorLink
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -54,10 +58,12 @@ from ottla.core.security.authorization import EVERYONE
 from ottla.protocol.calls.mirror import RIGHTS, WARNING
 
 ENTRIES_MAX: Final = 25_000
-LOST_ENTRIES_MIN: Final = 3
+MISSING_ACLS_TO_ASSUME_LOSS: Final = 3
 """If the source lacks fewer entries than this, they count as revoked even if it has lost topics."""
 DENIED_ONLY_HERE_TEXT: Final = "Only this cluster denies Write to all users"
-WOULD_OPEN_TEXT: Final = "These rights were never copied, and would open topics that are new here"
+WOULD_EXPOSE_TOPICS_TEXT: Final = (
+    "These rights were never copied, and would open topics that are new here"
+)
 _READ_OPERATIONS: Final = (Operation.READ, Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
 _IMPLIED_OPERATIONS: Final = {
     **dict.fromkeys(
@@ -65,8 +71,12 @@ _IMPLIED_OPERATIONS: Final = {
     ),
     Operation.ALTER_CONFIGS: Operation.DESCRIBE_CONFIGS,
 }
-_LOCAL_TEXT: Final = "Administrators and the link's user keep their own rights, which differ: {}."
-_FROZEN_TEXT: Final = "These rights differ from the source's, and stay after a promotion: {}."
+_CLUSTER_SPECIFIC_RIGHTS_TEXT: Final = (
+    "Administrators and the link's user keep their own rights, which differ: {}."
+)
+_KEPT_AFTER_PROMOTION_TEXT: Final = (
+    "These rights differ from the source's, and stay after a promotion: {}."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +144,7 @@ class _Planner:
     def plan(self) -> RightsPlan:
         wanted = self._wanted_acls()
         added = {acl for acl in wanted - self._local_acls if self._may_change(acl)}
-        extra = {*filter(self._is_followed, self._local_acls - wanted - self._source_acls)}
+        extra = {*filter(self._is_synced, self._local_acls - wanted - self._source_acls)}
         kept, guards = self._never_copied_acls(extra)
         added |= guards
         extra -= kept.keys() | guards
@@ -158,18 +168,18 @@ class _Planner:
             added=added - self._local_acls,
             removed=removed,
             principals={acl.principal for acl in wanted},
-            declined=self._declined_marks(self._source_acls - self._local_acls - added),
+            declined=self._digests_of_uncopied_acls(self._source_acls - self._local_acls - added),
             kept={*kept.values()},
         )
 
-    def _declined_marks(self, missing: set[Acl]) -> set[str]:
+    def _digests_of_uncopied_acls(self, missing: set[Acl]) -> set[str]:
         """Return the marks of the `missing` entries that a reversed link would remove."""
-        if self._scope.has_promoted:  # an entry may be missing because it was revoked here
-            marks = {_acl_mark(acl, is_split=flag) for acl in missing for flag in (False, True)}
-            return marks.intersection(declined_marks(self._link, RIGHTS))
+        if self._scope.has_promoted_topics:  # an entry may be missing because it was revoked here
+            marks = {_acl_digest(acl, is_split=flag) for acl in missing for flag in (False, True)}
+            return marks.intersection(digests_of_uncopied_entries(self._link, RIGHTS))
         mirrored = self._scope.mirrored
         return {
-            _acl_mark(acl, is_split=self._is_followed(acl) and bool(covered_topics(acl, mirrored)))
+            _acl_digest(acl, is_split=self._is_synced(acl) and bool(covered_topics(acl, mirrored)))
             for acl in missing
             if (covered_topics(acl, mirrored) or _link_selects(self._link, acl))
             and not stops_all_writes(acl)
@@ -180,7 +190,11 @@ class _Planner:
 
         The second result has the denials that keep those entries from opening new topics.
         """
-        marks, kept, guards = kept_marks(self._link, RIGHTS), dict[Acl, str](), set[Acl]()
+        marks, kept, guards = (
+            digests_of_kept_local_entries(self._link, RIGHTS),
+            dict[Acl, str](),
+            set[Acl](),
+        )
         if not marks:
             return kept, guards
         new_topics = [name for name in self._scope.mirrored if name not in self._scope.adopted]
@@ -189,7 +203,7 @@ class _Planner:
             for name in covered_topics(right, new_topics):
                 rights_on[name].append(right)
         for acl in extra:
-            whole, split = _acl_mark(acl, is_split=False), _acl_mark(acl, is_split=True)
+            whole, split = _acl_digest(acl, is_split=False), _acl_digest(acl, is_split=True)
             if whole not in marks and (split not in marks or self._is_revoked(acl)):
                 continue
             names = () if _is_denial(acl) else covered_topics(acl, new_topics)
@@ -198,7 +212,7 @@ class _Planner:
             }
             if opened := [name for name, topic_denials in denials.items() if topic_denials is None]:
                 self._differences.add(
-                    f"{WOULD_OPEN_TEXT}, so the link removes them: {{}}.",
+                    f"{WOULD_EXPOSE_TOPICS_TEXT}, so the link removes them: {{}}.",
                     f"{acl} (opens {named('topic', opened)})",
                     severity=WARNING,
                 )
@@ -229,7 +243,7 @@ class _Planner:
         missing = {name for name in names if literal_acl(pattern, name) not in self._source_acls}
         return len(missing) == len(names) or not missing.isdisjoint(scope.adopted)
 
-    def _is_local(self, acl: Acl) -> bool:
+    def _is_cluster_specific(self, acl: Acl) -> bool:
         """Return whether the entry is one that each cluster manages for itself."""
         return acl.principal in self._local_principals or stops_all_writes(acl)
 
@@ -240,13 +254,13 @@ class _Planner:
             return False
         return not covered_topics(acl, self._scope.others) and _link_selects(self._link, acl)
 
-    def _is_followed(self, acl: Acl) -> bool:
+    def _is_synced(self, acl: Acl) -> bool:
         """Return whether the link keeps this entry equal to the source's."""
-        return not self._is_local(acl) and self._is_selected(acl)
+        return not self._is_cluster_specific(acl) and self._is_selected(acl)
 
     def _wanted_acls(self) -> set[Acl]:
         scope, wanted = self._scope, set[Acl]()
-        for acl in filter(self._is_followed, self._source_acls):
+        for acl in filter(self._is_synced, self._source_acls):
             if acl in self._local_acls or not covered_topics(acl, scope.others):
                 wanted.add(acl)
             else:
@@ -268,7 +282,7 @@ class _Planner:
         )
         names = sorted({right.name for right in topics if _prefix(right) is None})
         for acl in self._source_acls - wanted:
-            if _is_denial(acl) and not self._is_local(acl):
+            if _is_denial(acl) and not self._is_cluster_specific(acl):
                 parts = [
                     *_denial_parts_within(acl, patterns),
                     *(literal_acl(acl, n) for n in covered_topics(acl, names)),
@@ -283,8 +297,8 @@ class _Planner:
         After a promotion only entries on topics change, because the applications of a promoted
         topic may use any group or transactional id.
         """
-        if self._scope.has_promoted and acl.resource is not ResourceType.TOPIC:
-            self._differences.add(_FROZEN_TEXT, acl.principal)
+        if self._scope.has_promoted_topics and acl.resource is not ResourceType.TOPIC:
+            self._differences.add(_KEPT_AFTER_PROMOTION_TEXT, acl.principal)
             return False
         return True
 
@@ -315,9 +329,9 @@ class _Planner:
 
     def _is_source_rebuilt(self, missing: set[Acl]) -> bool:
         """Return whether most entries have vanished together with the topics."""
-        if not self._scope.source_may_be_rebuilt or len(missing) < LOST_ENTRIES_MIN:
+        if not self._scope.source_may_be_rebuilt or len(missing) < MISSING_ACLS_TO_ASSUME_LOSS:
             return False
-        remaining = sum(map(self._is_followed, self._local_acls & self._source_acls))
+        remaining = sum(map(self._is_synced, self._local_acls & self._source_acls))
         return len(missing) > remaining
 
     def _acls_of_lost_topics(self, removed: set[Acl]) -> set[Acl]:
@@ -357,8 +371,10 @@ class _Planner:
         """Return the removed denials that limit a `local_only` right or may replace a `missing`
         denial.
         """
-        rights = [acl for acl in local_only if not _is_denial(acl) and not self._is_local(acl)]
-        split = [acl for acl in missing if _is_denial(acl) and not self._is_local(acl)]
+        rights = [
+            acl for acl in local_only if not _is_denial(acl) and not self._is_cluster_specific(acl)
+        ]
+        split = [acl for acl in missing if _is_denial(acl) and not self._is_cluster_specific(acl)]
         needed = set()
         for denial in filter(_is_denial, removed):
             is_replaced = _prefix(denial) is None and covered_topics(denial, self._scope.mirrored)
@@ -386,7 +402,7 @@ class _Planner:
         if (
             local_acls
             or self._link.generation
-            or self._scope.has_promoted
+            or self._scope.has_promoted_topics
             or any(map(_is_denial, source_acls))
         ):
             return set()
@@ -403,10 +419,10 @@ class _Planner:
             if acl.resource is ResourceType.CLUSTER:
                 if acl.principal != self._user:
                     found.add("Rights on the cluster itself are not copied: {}.", acl.principal)
-            elif not self._is_local(acl) or not self._is_selected(acl):
+            elif not self._is_cluster_specific(acl) or not self._is_selected(acl):
                 continue
             elif not stops_all_writes(acl):
-                found.add(_LOCAL_TEXT, acl.principal)
+                found.add(_CLUSTER_SPECIFIC_RIGHTS_TEXT, acl.principal)
             elif acl in self._source_acls:
                 found.add("The source denies Write to all users. That is not copied: {}.", acl.name)
             else:
@@ -466,7 +482,7 @@ def write_denial(acls: Collection[Acl], topics: Sequence[str]) -> tuple[str, Ste
     )
 
 
-def denials_for_aside(acls: Iterable[Acl], name: str, aside_name: str) -> list[Acl]:
+def denials_for_renamed_topic(acls: Iterable[Acl], name: str, aside_name: str) -> list[Acl]:
     """Return the denials that a topic needs under its new name `aside_name`.
 
     Without them, a wildcard would open the renamed topic to users who may not use it.
@@ -488,7 +504,7 @@ def rights_gained_by_rename(acls: Iterable[Acl], name: str, aside_name: str) -> 
     ]
 
 
-def rights_opening_stopped(acls: Collection[Acl], topics: Iterable[str]) -> Iterator[Acl]:
+def acls_exposing_renamed_copies(acls: Collection[Acl], topics: Iterable[str]) -> Iterator[Acl]:
     """Yield the rights that cover only the new name of a copy that `--copy-anew` has renamed.
 
     A right that a denial cancels on that topic is left out.
@@ -520,9 +536,9 @@ def literal_acl(acl: Acl, name: str) -> Acl:
     return replace(acl, pattern=PatternType.LITERAL, name=name)
 
 
-def _acl_mark(acl: Acl, *, is_split: bool) -> str:
+def _acl_digest(acl: Acl, *, is_split: bool) -> str:
     codes = (acl.resource, acl.pattern, acl.operation, acl.permission)
-    return digest_mark(acl.principal, acl.host, acl.name, [code.value for code in codes], is_split)
+    return short_digest(acl.principal, acl.host, acl.name, [code.value for code in codes], is_split)
 
 
 def _cancelling_denials(right: Acl, granted: Sequence[Acl]) -> list[Acl] | None:

@@ -22,12 +22,12 @@ from broker.mirror.differences import Differences
 from broker.mirror.source import Source, read_topics
 from broker.mirror.syncing.client_settings import ClientSettingsSync
 from broker.mirror.syncing.clients import ChangeTracker, find_clients
-from broker.mirror.syncing.findings import STILL_COPYING_TEXT, UNKNOWN_TEXT, Findings
+from broker.mirror.syncing.findings import STILL_COPYING_TEXT, SYNC_STATE_UNKNOWN_TEXT, Findings
 from broker.mirror.syncing.groups import CopiedGroups, GroupCopier
-from broker.mirror.syncing.hidden import find_hidden
+from broker.mirror.syncing.hidden import find_topics_and_groups_hidden_at_source
 from broker.mirror.syncing.link_notes import findings_note, store_notes, stored_findings
 from broker.mirror.syncing.local_groups import read_local_groups, serve_local_groups
-from broker.mirror.syncing.rights import report_opened_stopped_copies, sync_rights
+from broker.mirror.syncing.rights import report_acls_exposing_renamed_copies, sync_rights
 from broker.mirror.syncing.scope import LinkScope
 from broker.mirror.syncing.source_groups import hidden_groups_notes, read_groups
 from broker.mirror.syncing.topics import TopicSync, mirroring_topics
@@ -169,7 +169,7 @@ class LinkRunner:
             RIGHTS,
             SETTINGS,
         }:
-            general.add(UNKNOWN_TEXT)
+            general.add(SYNC_STATE_UNKNOWN_TEXT)
         if link.is_paused:
             remedy = f"'ottla mirror resume {link.name}' continues it."
             general.add("The link is paused.", remedy=remedy)
@@ -286,7 +286,9 @@ class LinkRunner:
                     link, source, drained, before_creation=self._sync_rights
                 )
                 names = [*mirroring_topics(self._context, link.name)]
-                self._findings.hidden_at_source = await source.call(find_hidden, link, names)
+                self._findings.hidden_at_source = await source.call(
+                    find_topics_and_groups_hidden_at_source, link, names
+                )
             for name in plan.skipped.keys() - self.skipped.keys():
                 logger.warning("mirror %s leaves out %r: %s", link.name, name, plan.skipped[name])
             self._findings.plan = plan
@@ -305,7 +307,9 @@ class LinkRunner:
         scope = LinkScope.of(context, link, new_topics=new_topics, groups=self.groups.found.offsets)
         with contextlib.suppress(ProtocolError), self._record_outcome(RIGHTS):
             found = await sync_rights(context, link, source, scope, is_trial=False)
-            self._findings.update_rights([*found, *await report_opened_stopped_copies(context)])
+            self._findings.update_rights(
+                [*found, *await report_acls_exposing_renamed_copies(context)]
+            )
             await store_notes(context, link, findings_note(RIGHTS, self._findings.rights))
 
     async def _sync_settings(self, group_ids: Collection[str] = ()) -> None:

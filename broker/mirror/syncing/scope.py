@@ -54,7 +54,7 @@ class LinkScope:
     """The groups with offsets in mirrored topics at the source."""
     other_links: Sequence[MirrorLink] = ()
     """The other links that still follow their sources."""
-    has_promoted: bool = False
+    has_promoted_topics: bool = False
     """Whether some of the link's topics are promoted, so that applications may use this cluster."""
     lost: Sequence[str] = ()
     """The topics in `mirrored` whose originals are deleted or recreated (lost.py)."""
@@ -65,7 +65,7 @@ class LinkScope:
         return bool(self.lost) and 2 * len(self.lost) >= len(self.mirrored)
 
     @property
-    def is_shared(self) -> bool:
+    def serves_other_workloads(self) -> bool:
         """Whether the cluster is more than a copy of the link's source."""
         return bool(self.served or self.other_links)
 
@@ -112,7 +112,7 @@ class LinkScope:
             other_links=[
                 other for other in links if other.name != link.name and not other.is_promoted
             ],
-            has_promoted=not is_reversal
+            has_promoted_topics=not is_reversal
             and any(
                 copy.state is MirrorState.PROMOTED and LEFT_BEHIND_NOTE not in copy.notes
                 for copy in state.topics_of_link(link.name)

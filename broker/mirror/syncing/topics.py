@@ -58,11 +58,11 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
-MISSING_MS_MIN: Final = 10_000
+MISSING_TOPIC_GRACE_MS: Final = 10_000
 """A broker of the source may lack a topic for this long, because its metadata is behind."""
-DELETING_ROUNDS_MIN: Final = 4
-DELETING_MS_MIN: Final = 9_000
-"""A setting that deletes more records waits this long, and for DELETING_ROUNDS_MIN rounds.
+DESTRUCTIVE_SETTING_DELAY_ROUNDS: Final = 4
+DESTRUCTIVE_SETTING_DELAY_MS: Final = 9_000
+"""A setting that deletes more records waits this long, and for DESTRUCTIVE_SETTING_DELAY_ROUNDS rounds.
 
 The source may have been rolled back to an older state. The partition leaders need time to detect
 that and stop copying, before the old setting deletes records here.
@@ -95,13 +95,13 @@ _SOURCE_SYSTEM_TOPIC_PATTERN: Final = re.compile(
 )
 
 
-def _settings_with(rule: OnMirror) -> tuple[str, ...]:
+def _settings_with_mirror_rule(rule: OnMirror) -> tuple[str, ...]:
     return tuple(name for name, setting in TOPIC_SETTINGS.items() if setting.mirror is rule)
 
 
-_ALWAYS_SET: Final = _settings_with(OnMirror.FOLLOW_ALWAYS)
-_SET_IF_DIFFERENT: Final = _settings_with(OnMirror.FOLLOW_IF_DIFFERENT)
-_SET_AT_CREATION: Final = _settings_with(OnMirror.COPY_ONCE)
+_SETTINGS_ALWAYS_SYNCED: Final = _settings_with_mirror_rule(OnMirror.FOLLOW_ALWAYS)
+_SETTINGS_SYNCED_IF_DIFFERENT: Final = _settings_with_mirror_rule(OnMirror.FOLLOW_IF_DIFFERENT)
+_SETTINGS_COPIED_AT_CREATION: Final = _settings_with_mirror_rule(OnMirror.COPY_ONCE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +130,7 @@ class TopicPlan:
     errors: dict[str, str] = field(default_factory=dict)
     """Copies that cannot follow at present."""
     notes: Notes = field(default_factory=Notes)
-    one_sided_topics: Differences = field(default_factory=lambda: Differences(TOPICS))
+    topics_in_one_cluster_only: Differences = field(default_factory=lambda: Differences(TOPICS))
     """The topics that only one side has, although nothing fails."""
 
 
@@ -216,7 +216,7 @@ def unreadable_topics(cluster: Cluster, names: Sequence[str]) -> list[str]:
     return denied
 
 
-def followed_settings(
+def settings_synced_from_source(
     name: str, source: SourceSettings, defaults: Mapping[str, str], notes: Notes
 ) -> dict[str, str]:
     """Return the settings of a copy that its link owns. `defaults` are this cluster's."""
@@ -226,13 +226,16 @@ def followed_settings(
     for key in _RETENTION:  # Kafka reads every negative number as "no limit"
         if source.is_retention_suspended or topic_config_fault(key, values.get(key, "")):
             values[key] = "-1"
-    differing = [key for key in _SET_IF_DIFFERENT if values.get(key) != defaults[key]]
+    differing = [key for key in _SETTINGS_SYNCED_IF_DIFFERENT if values.get(key) != defaults[key]]
     settings = {}
     for key in sorted(
-        filter(is_followed, values.keys() & {*source.overridden_keys, *_ALWAYS_SET, *differing})
+        filter(
+            is_followed,
+            values.keys() & {*source.overridden_keys, *_SETTINGS_ALWAYS_SYNCED, *differing},
+        )
     ):
         # With an unknown policy, the controller must refuse the topic.
-        if key in _ALWAYS_SET or topic_config_fault(key, values[key]) is None:
+        if key in _SETTINGS_ALWAYS_SYNCED or topic_config_fault(key, values[key]) is None:
             settings[key] = TOPIC_CONFIGS[key].canonical(values[key])
         else:
             notes.add(
@@ -249,8 +252,8 @@ def plan_mirrored_topic(
     defaults: Mapping[str, str],
     notes: Notes,
 ) -> NewMirroredTopic:
-    configs = followed_settings(topic.name, source, defaults, notes)
-    for key in _SET_AT_CREATION:
+    configs = settings_synced_from_source(topic.name, source, defaults, notes)
+    for key in _SETTINGS_COPIED_AT_CREATION:
         if key in source.overridden_keys and topic_config_fault(key, source.values[key]) is None:
             configs[key] = TOPIC_CONFIGS[key].canonical(source.values[key])
     text = source.values.get(MIN_INSYNC_REPLICAS, "")
@@ -332,8 +335,15 @@ class TopicSync:
             change = plan.updates[name]
             present = {**defaults, **self._context.state.configs.get((TOPIC, name), {})}
             since_ms, rounds = delayed.get(name, (now_ms, 1))
-            is_early = rounds < DELETING_ROUNDS_MIN or now_ms - since_ms < DELETING_MS_MIN
-            if is_early and change.configs is not None and _deletes_more(change.configs, present):
+            is_early = (
+                rounds < DESTRUCTIVE_SETTING_DELAY_ROUNDS
+                or now_ms - since_ms < DESTRUCTIVE_SETTING_DELAY_MS
+            )
+            if (
+                is_early
+                and change.configs is not None
+                and _settings_delete_more_records(change.configs, present)
+            ):
                 self._delayed[name] = since_ms, rounds + 1
                 plan.notes.add("Settings that delete more records follow in a moment: {}.", name)
                 plan.updates[name] = replace(change, configs=None)
@@ -380,13 +390,15 @@ class TopicSync:
             elif name in context.state.topic_ids or not link.selects_topic(name):
                 continue
             elif code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                plan.one_sided_topics.add("The source does not have these topics yet: {}.", name)
+                plan.topics_in_one_cluster_only.add(
+                    "The source does not have these topics yet: {}.", name
+                )
             else:
                 plan.skipped[name] = _absence_reason(listed, name)
         for name, topic in paced(listed.found.items()):
             if name not in copies and not is_selected(context, link, topic):
                 if link.selects_topic(name) and _is_source_system_topic(link, name):
-                    plan.one_sided_topics.add(
+                    plan.topics_in_one_cluster_only.add(
                         "The link leaves out the source's own topics: {}.", name
                     )
                 continue
@@ -395,7 +407,7 @@ class TopicSync:
             elif reason := self._name_conflict_reason(link, name):
                 plan.skipped[name] = reason
         lacking = {*LinkScope.of(context, link).served} - listed.found.keys()
-        plan.one_sided_topics.add(
+        plan.topics_in_one_cluster_only.add(
             "Only this cluster has these topics: {}.", *filter(link.selects_topic, lacking)
         )
         defaults = local_defaults(context)
@@ -436,7 +448,7 @@ class TopicSync:
                 key: value for key, value in local_configs.items() if is_followed(key)
             }
             if not isinstance(settings, str):
-                configs = followed_settings(name, settings, defaults, notes)
+                configs = settings_synced_from_source(name, settings, defaults, notes)
             has_grown = len(topic.partitions) > len(local.partitions)
             if has_grown or configs != present:
                 plan.updates[name] = TopicUpdate(
@@ -501,7 +513,7 @@ class TopicSync:
         for name, copy in copies.items():
             if name in listed.found and is_recreated(copy, listed.found[name]):
                 reason = _RECREATED_REASON
-            elif now_ms - self._missing_since_ms.get(name, now_ms) >= MISSING_MS_MIN:
+            elif now_ms - self._missing_since_ms.get(name, now_ms) >= MISSING_TOPIC_GRACE_MS:
                 reason = DELETED_REASON
             else:
                 continue
@@ -509,7 +521,7 @@ class TopicSync:
         return stopped
 
 
-def _deletes_more(new: Mapping[str, str], old: Mapping[str, str]) -> bool:
+def _settings_delete_more_records(new: Mapping[str, str], old: Mapping[str, str]) -> bool:
     """Return whether the new settings delete more records than the old ones.
 
     Retention pauses in a copy, so a change that ends compaction never counts.

@@ -16,7 +16,7 @@ from ottla.core.errors import ConfigError, OttlaError
 
 if TYPE_CHECKING:
     from broker.node.recovery.inventory import Inventory
-    from broker.node.recovery.nodes import Nodes
+    from broker.node.recovery.nodes import SelectedNodes
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -212,7 +212,7 @@ def export(config: ConfigOption = None, data: DataOption = None) -> None:
         )
 
 
-def _resolve_nodes(config: Sequence[str] | None, data: Path | None) -> tuple[Nodes, bool]:
+def _resolve_nodes(config: Sequence[str] | None, data: Path | None) -> tuple[SelectedNodes, bool]:
     """Return the named nodes, and whether they are a cluster of `ottla up`."""
     from broker.node.recovery.nodes import check_folder_owner, configured_nodes, local_nodes
 
@@ -242,7 +242,7 @@ def _read_inventories(files: Sequence[str]) -> list[Inventory]:
     return inventories
 
 
-def _next_steps(nodes: Nodes, *, is_local: bool) -> Iterator[str]:
+def _next_steps(nodes: SelectedNodes, *, is_local: bool) -> Iterator[str]:
     if is_local:
         yield "Start the cluster with 'ottla up', and check it with 'ottla doctor'."
         return

@@ -85,7 +85,9 @@ class MetadataCopyWriter:
                     self._inherited_copies[path] = stored_copy
                     self._raise_controller_epoch_min(stored_copy.controller_epoch)
                     position = (stored_copy.controller_epoch, stored_copy.offset)
-                    self._cache.inherited_position = max(self._cache.inherited_position, position)
+                    self._cache.previous_process_position = max(
+                        self._cache.previous_process_position, position
+                    )
             except (OSError, DecodeError, ConfigError) as error:
                 logger.warning("the copy of the metadata in %s is not used: %s", path, error)
 

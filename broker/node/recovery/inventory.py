@@ -39,7 +39,7 @@ from storage.segments.checked_batches import BatchWalker
 from storage.segments.indexes import OFFSET_ENTRY_SIZE
 from storage.vfs import OpenMode, Vfs
 
-_PREFIX: Final = "ottla-inventory-1"
+_EXPORT_LINE_PREFIX: Final = "ottla-inventory-1"
 _JSON_BYTES_MAX: Final = 1 << 30
 
 
@@ -80,7 +80,7 @@ class Inventory:
     faults: tuple[str, ...] = ()
 
 
-def take_inventory(vfs: Vfs, directories: Sequence[str]) -> Inventory | None:
+def read_inventory(vfs: Vfs, directories: Sequence[str]) -> Inventory | None:
     """Read the log directories of one broker, without changing them.
 
     Returns None if no broker has used any of them. Raises ConfigError if they belong to different
@@ -188,7 +188,7 @@ def export_line(inventory: Inventory) -> str:
         "controller_epoch": inventory.controller_epoch,
         "faults": inventory.faults,
     }
-    return f"{_PREFIX} {base64.b64encode(zlib.compress(json.dumps(fields).encode())).decode()}"
+    return f"{_EXPORT_LINE_PREFIX} {base64.b64encode(zlib.compress(json.dumps(fields).encode())).decode()}"
 
 
 def parse_lines(text: str, source: str) -> list[Inventory]:
@@ -210,8 +210,8 @@ def parse_lines(text: str, source: str) -> list[Inventory]:
 
 def _parse(line: str, source: str) -> Inventory:
     prefix, _, packed = line.strip().partition(" ")
-    if prefix != _PREFIX:
-        raise ValueError(f"a line does not begin with {_PREFIX}")
+    if prefix != _EXPORT_LINE_PREFIX:
+        raise ValueError(f"a line does not begin with {_EXPORT_LINE_PREFIX}")
     unpacker = zlib.decompressobj()
     text = unpacker.decompress(base64.b64decode(packed), _JSON_BYTES_MAX)
     if not unpacker.eof:

@@ -17,7 +17,7 @@ RECOVERED_INFIX: Final = ".recovered."
 """Part of the new name that a recovery gives a topic if another topic has the same name."""
 
 _SET_ASIDE_PATTERN: Final = re.compile(
-    rf"(.+)\.[0-9a-f]{{32}}({names.STRAY_ENDING}|{names.KEPT_ENDING})"
+    rf"(.+)\.[0-9a-f]{{32}}({names.STRAY_FOLDER_SUFFIX}|{names.KEPT_FOLDER_SUFFIX})"
 )
 
 

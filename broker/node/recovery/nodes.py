@@ -29,7 +29,7 @@ from storage.vfs import OsVfs
 
 
 @dataclass(frozen=True, slots=True)
-class Nodes:
+class SelectedNodes:
     """The selected nodes on this machine.
 
     `users` are the credentials that the recovered cluster must contain, so that its administrator
@@ -45,7 +45,7 @@ class Nodes:
         return [node.node_id for node in self.folders if node.metadata_dir is not None]
 
 
-def configured_nodes(files: Sequence[str]) -> Nodes:
+def configured_nodes(files: Sequence[str]) -> SelectedNodes:
     """Return the nodes of the settings files, or the node of the environment if there are no files.
 
     Only the first controller becomes a voter.
@@ -59,10 +59,10 @@ def configured_nodes(files: Sequence[str]) -> Nodes:
         if any(other.metadata_dir is not None for other in folders):
             node = replace(node, metadata_dir=None)
         folders.append(node)
-    return Nodes(all_settings[0].cluster_id, folders)
+    return SelectedNodes(all_settings[0].cluster_id, folders)
 
 
-def local_nodes(data: Path) -> Nodes:
+def local_nodes(data: Path) -> SelectedNodes:
     """Return the nodes of a cluster of `ottla up`. All its controllers become voters."""
     cluster = existing_cluster(data)
     folders = []
@@ -75,10 +75,10 @@ def local_nodes(data: Path) -> Nodes:
         # may change them.
         folders.append(replace(node_folders, log_dirs=log_dirs, raft=None, internal=None))
     users = credentials(ADMINISTRATOR, str(data / PASSWORD_FILE)) if cluster.plan.secure else ()
-    return Nodes(cluster.plan.cluster_id, folders, users)
+    return SelectedNodes(cluster.plan.cluster_id, folders, users)
 
 
-def check_folder_owner(nodes: Nodes) -> None:
+def check_folder_owner(nodes: SelectedNodes) -> None:
     """Raise ConfigError if root would write files that the user of a node cannot read."""
     if os.geteuid() != 0:
         return

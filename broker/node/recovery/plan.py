@@ -48,15 +48,15 @@ from controller.metadata.state import (
     partition_records,
 )
 from controller.quorum.replacement import StoredVoter
-from controller.quorum.voter_set import RECOVERY_INDEX_STEP
+from controller.quorum.voter_set import RECOVERY_INDEX_JUMP
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import NIL_UUID, Uuid, uuid_text
 from ottla.core.levels import Level
 from storage.producers.state import MIRRORED_ID_MIN
 
-TERM_STEP: Final = 1_000_000
-INDEX_STEP: Final = RECOVERY_INDEX_STEP
-LEVEL_WITHOUT_METADATA: Final = Level.ACCESS_CONTROL
+RAFT_TERM_INCREASE: Final = 1_000_000
+RAFT_INDEX_INCREASE: Final = RECOVERY_INDEX_JUMP
+FALLBACK_METADATA_VERSION: Final = Level.ACCESS_CONTROL
 """The `metadata.version` to use if no copy of the metadata is found.
 
 It is the highest version of the releases whose brokers keep no copy, so those releases can still
@@ -130,13 +130,13 @@ def plan_recovery(
     topics = recover_topics(states, inventories, brokers, choices.preferred_topics)
     if unknown_ids := choices.preferred_topics - {topic.topic_id for topic in topics}:
         raise ConfigError(f"--prefer: no topic has the id {uuid_text(min(unknown_ids))}")
-    term = TERM_STEP + max(
+    term = RAFT_TERM_INCREASE + max(
         *(state.controller_epoch for state in states),
         *(voter.term for _, voter in voters),
         *(inventory.controller_epoch for inventory in inventories),
         0,
     )
-    index = INDEX_STEP + max(
+    index = RAFT_INDEX_INCREASE + max(
         [
             *(source.offset for source in sources),
             *(voter.index for _, voter in voters),
@@ -224,7 +224,7 @@ def _newest_first(
 def _empty_cluster_state(cluster_id: str) -> ClusterState:
     state = ClusterState()
     state.replay(ClusterCreated(cluster_id))
-    state.replay(FeatureChanged(METADATA_VERSION_FEATURE, LEVEL_WITHOUT_METADATA))
+    state.replay(FeatureChanged(METADATA_VERSION_FEATURE, FALLBACK_METADATA_VERSION))
     return state
 
 
@@ -331,4 +331,4 @@ def _producer_id_record(
         *(state.next_producer_id for state in states),
         *(producer_id for producer_id in in_logs if producer_id < MIRRORED_ID_MIN),
     )
-    return ProducerIdsAllocated(highest + INDEX_STEP * PRODUCER_ID_BLOCK)
+    return ProducerIdsAllocated(highest + RAFT_INDEX_INCREASE * PRODUCER_ID_BLOCK)

@@ -14,7 +14,7 @@ import random
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from broker.node.recovery.inventory import Inventory, take_inventory
+from broker.node.recovery.inventory import Inventory, read_inventory
 from broker.node.recovery.metadata_copy import write_quorum_mark
 from broker.node.recovery.plan import OperatorChoices, Plan, plan_recovery
 from controller.quorum.bootstrap import read_mark, refuse_newer_folder
@@ -80,7 +80,7 @@ def inventory_of(node: NodeFolders) -> Inventory | None:
 
     Raises ConfigError if they belong to another node.
     """
-    inventory = take_inventory(node.vfs, node.log_dirs)
+    inventory = read_inventory(node.vfs, node.log_dirs)
     if inventory is not None and inventory.node_id != node.node_id:
         raise ConfigError(
             f"{', '.join(node.log_dirs)} belongs to node {inventory.node_id}, not {node.node_id}; "

@@ -49,16 +49,16 @@ def describe_actions(plan: Plan, voter_ids: Sequence[int]) -> Iterator[str]:
 
 def _topic_actions(topic: RecoveredTopic) -> Iterator[str]:
     name, count = topic.name, len(topic.partitions)
-    if topic.earlier_name is not None:
+    if topic.original_name is not None:
         yield (
             f"{name}: has this name, and unlimited retention, because another topic is named "
-            f"{topic.earlier_name}. To give the name to this one: --prefer="
+            f"{topic.original_name}. To give the name to this one: --prefer="
             f"{uuid_text(topic.topic_id)}"
         )
     elif topic.is_adopted:
         settings = "the settings of an internal topic" if topic.internal else "unlimited retention"
         yield f"{name}: adopted from its folders, with {settings} (partitions: {count})."
-    elif not topic.is_newest:
+    elif not topic.is_in_newest_metadata:
         yield f"{name}: returns because brokers have its logs. It may have been deleted."
     if topic.known and count > len(topic.known):
         yield f"{name}: grows from {len(topic.known)} to {count} partitions, as its folders show."
@@ -114,10 +114,10 @@ def describe_risks(plan: Plan) -> Iterator[str]:
 
 
 def _topic_risks(plan: Plan, topic: RecoveredTopic) -> Iterator[str]:
-    if topic.earlier_name in INTERNAL_TOPICS:
+    if topic.original_name in INTERNAL_TOPICS:
         yield (
             f"{topic.name}: the group offsets or transactions in it are not used. To use them "
-            f"instead of those in {topic.earlier_name}: --prefer={uuid_text(topic.topic_id)}"
+            f"instead of those in {topic.original_name}: --prefer={uuid_text(topic.topic_id)}"
         )
     indexes_with_logs = {log.partition for _, log in topic.logs}
     missing = [

@@ -97,7 +97,7 @@ def _plan_renames(
     """
     renames = []
     for key, folders in found.items():
-        if any(folder.path.endswith(names.KEPT_ENDING) for folder in folders):
+        if any(folder.path.endswith(names.KEPT_FOLDER_SUFFIX) for folder in folders):
             continue  # The folder was kept for an undeletion. Storage finds it by its topic id.
         if not any(folder.topic == wanted[key] and not folder.is_stray for folder in folders):
             best = max(
@@ -121,7 +121,7 @@ def _rename(vfs: Vfs, folder: LogFolder, topic: str) -> None:
     target = os.path.join(directory, names.folder_name(topic, folder.partition))
     if vfs.exists(target):
         unique = random_uuid(random.SystemRandom())
-        aside = names.retired_name(topic, folder.partition, unique, names.STRAY_ENDING)
+        aside = names.retired_name(topic, folder.partition, unique, names.STRAY_FOLDER_SUFFIX)
         vfs.rename(target, os.path.join(directory, aside))
         logger.warning("%s belongs to another topic: renamed to %s", target, aside)
     vfs.rename(folder.path, target)

@@ -28,7 +28,7 @@ from controller.metadata.state import TOPIC, ClusterState, PartitionMetadata
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 
-LEADER_EPOCH_STEP: Final = 100_000
+LEADER_EPOCH_INCREASE: Final = 100_000
 """How far a recovery raises the highest known leader epoch.
 
 The step is large, because clients and the logs that were not read may have seen later epochs.
@@ -43,7 +43,7 @@ UNLIMITED_RETENTION: Final = {
     "retention.ms": "-1",
     "retention.bytes": "-1",
 }
-_NAME_PART_MAX: Final = 200
+_NAME_LENGTH_BEFORE_SUFFIX_MAX: Final = 200
 
 
 @dataclass(slots=True)
@@ -55,12 +55,12 @@ class RecoveredTopic:
     known: tuple[PartitionMetadata, ...] = ()
     settings: Mapping[str, str] = field(default_factory=dict)
     internal: bool = False
-    is_newest: bool = False
+    is_in_newest_metadata: bool = False
     """Whether the newest metadata has the topic."""
     logs: list[tuple[int, FoundLog]] = field(default_factory=list)
     """The topic's logs, each with the id of its broker."""
     undeleted_partition_count: int = 0
-    earlier_name: str | None = None
+    original_name: str | None = None
     """The topic's original name, if it was renamed because another topic keeps that name."""
     partitions: tuple[PartitionMetadata, ...] = ()
 
@@ -117,7 +117,7 @@ def recover_topics(
     ]
     for topic in topics:
         topic.partitions = _recover_partitions(topic, brokers, finalized_level(states[0]))
-        if topic.earlier_name is not None:
+        if topic.original_name is not None:
             topic.internal, topic.settings = False, {**topic.settings, **UNLIMITED_RETENTION}
         elif topic.is_adopted:
             topic.internal = is_internal_topic(states[0], topic.name)
@@ -205,7 +205,7 @@ def _resolve_name_conflict(
         topics,
         key=lambda candidate: (
             broker_count(candidate),
-            candidate.is_newest,
+            candidate.is_in_newest_metadata,
             newest_record(candidate),
             candidate.topic_id,
         ),
@@ -222,8 +222,8 @@ def _resolve_name_conflict(
         candidate for candidate in topics if candidate is not winner and may_have_records(candidate)
     ]
     for topic in others:
-        topic.earlier_name = topic.name
-        topic.name = topic.name[:_NAME_PART_MAX] + _recovered_suffix(topic)
+        topic.original_name = topic.name
+        topic.name = topic.name[:_NAME_LENGTH_BEFORE_SUFFIX_MAX] + _recovered_suffix(topic)
     return [winner, *others]
 
 
@@ -316,6 +316,6 @@ def without_leader(partition: PartitionMetadata, awaited: Sequence[int] = ()) ->
         former_directories=tuple(
             replace(directory, was_eligible=False) for directory in partition.former_directories
         ),
-        leader_epoch=partition.leader_epoch + LEADER_EPOCH_STEP,
-        partition_epoch=partition.partition_epoch + LEADER_EPOCH_STEP,
+        leader_epoch=partition.leader_epoch + LEADER_EPOCH_INCREASE,
+        partition_epoch=partition.partition_epoch + LEADER_EPOCH_INCREASE,
     )

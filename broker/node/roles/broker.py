@@ -33,7 +33,7 @@ from broker.control.metadata_cache import MetadataCache
 from broker.control.missing_mounts import MissingMounts
 from broker.coordinators.transactions.producer_limit import ProducerLimit
 from broker.http.gateway.gateway import Gateway
-from broker.http.readiness import FENCED, broker_reasons, replica_reasons
+from broker.http.readiness import FENCED_REASON, broker_not_ready_reasons, replica_not_ready_reasons
 from broker.node.load import CpuReader, LoadWatch
 from broker.node.recovery.copy_writer import MetadataCopyWriter
 from broker.node.recovery.returning_logs import rename_logs_on_first_metadata
@@ -95,7 +95,7 @@ class BrokerRole:
             await asyncio.to_thread(
                 self._mounts.find_empty_directories, self._parts.vfs, logs.directories
             )
-            self.has_data = bool(logs.found_topic_ids or self._copy_writer.controller_epoch_min)
+            self.has_data = bool(logs.sampled_topic_ids or self._copy_writer.controller_epoch_min)
             yield logs
         finally:
             # Tasks that use the logs must be gone before they are closed.
@@ -131,15 +131,15 @@ class BrokerRole:
         undo.push_async_callback(broker.channels.close)
         undo.callback(broker.channel.close)
         self._parts.readiness.add(
-            lambda: broker_reasons(broker.client, cache.state, settings.node_id)
+            lambda: broker_not_ready_reasons(broker.client, cache.state, settings.node_id)
         )
         self._parts.readiness.add_serving_check(
-            lambda: iter(() if broker.client.unfenced.is_set() else (FENCED,))
+            lambda: iter(() if broker.client.unfenced.is_set() else (FENCED_REASON,))
         )
-        self._parts.readiness.add_serving_check(broker.confirmation.serving_reasons)
+        self._parts.readiness.add_serving_check(broker.confirmation.not_serving_reasons)
         self._parts.readiness.add_catch_up_check(
             lambda: (
-                replica_reasons(cache.state, settings.node_id, able_only=True)
+                replica_not_ready_reasons(cache.state, settings.node_id, able_only=True)
                 if broker.client.caught_up
                 else iter(())
             )
@@ -242,7 +242,7 @@ class BrokerRole:
         self._parts.memory.clients = server
         server.connection_delay_ms = broker.connection_rates.delay_ms
         enforce_cut_offs(server, broker.services.metadata, broker.services.cut_off_effects)
-        broker.confirmation.on_refusals = lambda: _on_refusals(server)
+        broker.confirmation.on_refusals = lambda: _on_refused_requests_changed(server)
         broker.confirmation.on_isolation = lambda: _on_isolation(server, broker)
         client_times.open_sessions = server.sessions
         self._watch_load(group, broker.services)
@@ -254,7 +254,7 @@ class BrokerRole:
                 if not directory.offline
             )
         )
-        self._parts.on_broker(RunningBroker(broker, logs, server, cleaner))
+        self._parts.on_broker_running(RunningBroker(broker, logs, server, cleaner))
         await server.start()
         # Once unfenced, the broker may be elected, so its replicas must be open first.
         if not await _wait_unless_stopped(broker.replicas.opened, stop):
@@ -268,7 +268,7 @@ class BrokerRole:
         self._parts.start(group, broker.confirmation.run())
         if self._gateway is not None:
             self._gateway.open(server)
-            self._parts.readiness.add_serving_check(self._gateway.serving_reasons)
+            self._parts.readiness.add_serving_check(self._gateway.not_serving_reasons)
             self._parts.web.open(self._gateway)
         self._parts.start(group, preload_handlers())
         shown = ", ".join(str(listener) for listener in self._parts.settings.addresses.listeners)
@@ -351,7 +351,10 @@ class BrokerRole:
             self._parts.start(group, keys.run())
             self._parts.readiness.add(keys.reasons)
             self._parts.readiness.add_serving_check(keys.reasons)
-        proxies, overrides = self._parts.settings.network.proxies, self._parts.settings.of_listeners
+        proxies, overrides = (
+            self._parts.settings.network.proxies,
+            self._parts.settings.listener_overrides,
+        )
         return [
             replace(
                 listener,
@@ -362,7 +365,7 @@ class BrokerRole:
         ]
 
 
-def _on_refusals(server: Server) -> None:
+def _on_refused_requests_changed(server: Server) -> None:
     """Make each consumer fetch again when the requests that the gate refuses may have changed.
 
     The gate then checks all partitions of each fetch session.

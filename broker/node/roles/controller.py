@@ -1,7 +1,7 @@
 """Prepares the metadata folder of a node's controller, and runs its voter and its service.
 
 The *voter* is this node's member of the controllers' Raft group, the quorum. The *service* handles
-the brokers' requests. The folder's *mark* (`MARK_NAME`) is the file that names its cluster and
+the brokers' requests. The folder's *mark* (`MARK_FILE_NAME`) is the file that names its cluster and
 node, and the *journal* is the Raft log.
 """
 
@@ -14,7 +14,7 @@ import logging
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager
 
-from broker.http.readiness import controller_reasons
+from broker.http.readiness import controller_not_ready_reasons
 from broker.node.roles.controller_advice import ControllerAdvice
 from broker.node.roles.metadata_disk import MetadataDisk
 from broker.node.roles.parts import NodeParts
@@ -27,7 +27,7 @@ from controller.generated import metadata_pb2
 from controller.quorum import journal
 from controller.quorum.auto_join import JoinPolicy
 from controller.quorum.bootstrap import (
-    MARK_NAME,
+    MARK_FILE_NAME,
     format_joiner,
     format_voter,
     read_mark,
@@ -125,8 +125,8 @@ class ControllerRole:
         internal.proof.states.append(lambda: service.image.state)
         with self._explain_folder_errors(folder):
             await asyncio.to_thread(quorum.start)
-        self._parts.readiness.add(lambda: controller_reasons(quorum))
-        self._parts.readiness.add_catch_up_check(lambda: controller_reasons(quorum))
+        self._parts.readiness.add(lambda: controller_not_ready_reasons(quorum))
+        self._parts.readiness.add_catch_up_check(lambda: controller_not_ready_reasons(quorum))
         self._parts.readiness.add_problems(
             lambda: self._advice.problems([*service.problems(), *quorum.problems()])
         )
@@ -189,7 +189,9 @@ class ControllerRole:
         """
         while True:
             with contextlib.suppress(OSError):
-                exists = await asyncio.to_thread(self._parts.vfs.exists, f"{folder}/{MARK_NAME}")
+                exists = await asyncio.to_thread(
+                    self._parts.vfs.exists, f"{folder}/{MARK_FILE_NAME}"
+                )
                 await self._advice.on_folder_checked(quorum, exists=exists)
                 if exists:
                     await asyncio.to_thread(quorum.save_mounts)
@@ -202,7 +204,7 @@ class ControllerRole:
         folder = settings.identity.metadata_log_dir
         mark = read_mark(folder, self._parts.vfs)
         if mark is None and self._parts.vfs.exists(f"{folder}/{journal.FILE_NAME}"):
-            raise DamagedVoter(f"{folder}/{MARK_NAME} is missing")
+            raise DamagedVoter(f"{folder}/{MARK_FILE_NAME} is missing")
         if mark is None and (self._join or settings.addresses.auto_join):
             format_joiner(
                 settings.identity.metadata_log_dir,
@@ -255,7 +257,7 @@ class ControllerRole:
             # The disk may not be mounted. An empty mount point often belongs to root, and is not
             # writable.
             else:
-                remedy = self._advice.missing_mount() or remedy
+                remedy = self._advice.missing_mount_message() or remedy
             raise ConfigError(
                 f"{folder} cannot be written to ({error.strerror or error}); {remedy}"
             ) from None

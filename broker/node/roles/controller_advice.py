@@ -38,7 +38,7 @@ class ControllerAdvice:
     def __init__(self, parts: NodeParts) -> None:
         settings = parts.settings
         self._parts = parts
-        self._own_controller = LocalController(
+        self._local_controller = LocalController(
             settings.node_id,
             os.path.abspath(settings.identity.metadata_log_dir),
             settings.addresses.voters()[settings.node_id],
@@ -74,7 +74,7 @@ class ControllerAdvice:
         if quorum.as_non_voter() is not None:
             others = await quorum.query_other_controllers()
             if (node := quorum.as_non_voter()) is not None:
-                problem = non_voter_problem(self._own_controller, node, others)
+                problem = non_voter_problem(self._local_controller, node, others)
         before, self._non_voter_problem = self._non_voter_problem, problem
         if problem is not None and problem != before:
             logger.warning("%s", problem)
@@ -91,10 +91,10 @@ class ControllerAdvice:
             return
         self._folder_removed_problem = Problem.with_steps(
             ProblemKind.METADATA_REMOVED,
-            f"the files of {self._own_controller.folder} were removed, so this controller cannot "
+            f"the files of {self._local_controller.folder} were removed, so this controller cannot "
             "start again",
             *remedies.replacement_steps(
-                self._own_controller, await quorum.query_other_controllers(), is_running=True
+                self._local_controller, await quorum.query_other_controllers(), is_running=True
             ),
         )
 
@@ -103,7 +103,7 @@ class ControllerAdvice:
     def replacement(self) -> str:
         """Return, as text, the steps that replace this controller's unusable metadata files."""
         steps = remedies.replacement_steps(
-            self._own_controller, self._query_other_controllers(), is_running=False
+            self._local_controller, self._query_other_controllers(), is_running=False
         )
         return remedy_text(steps)
 
@@ -118,7 +118,7 @@ class ControllerAdvice:
 
         It applies if the node was started without --initialize, --join or auto-join.
         """
-        own, others = self._own_controller, self._query_other_controllers()
+        own, others = self._local_controller, self._query_other_controllers()
         cause = f"{own.folder} holds no metadata of a controller"
         node_ids = [own.node_id]
         join = manual_step(
@@ -142,7 +142,7 @@ class ControllerAdvice:
         condition = "if it is new or has lost its disk" if others else "if the metadata is lost"
         return f"{cause}; {remedy_text([*steps, lost[0].only_if(condition), *lost[1:]])}"
 
-    def missing_mount(self) -> str:
+    def missing_mount_message(self) -> str:
         """Return the cause and the remedy if the disk is not mounted, and else an empty string."""
         return self._mount_advice(self._query_other_controllers())
 
@@ -150,12 +150,12 @@ class ControllerAdvice:
         if not (mount_point := missing_mount_point(others)):
             return ""
         _, *steps = remedies.mount_steps(
-            self._own_controller.node_id, mount_point
+            self._local_controller.node_id, mount_point
         )  # skip the step that stops the node, which is exiting anyway
         return f"no disk is mounted at {mount_point}; {remedy_text(steps)}"
 
     def _query_other_controllers(self) -> Statuses:
-        settings, own = self._parts.settings, self._own_controller
+        settings, own = self._parts.settings, self._local_controller
         peers = {node_id: (address,) for node_id, address in settings.addresses.voters().items()}
         del peers[own.node_id]
         try:

@@ -58,7 +58,7 @@ class NodeParts:
         self.metrics = MetricsRoute(settings.web.metrics_token)
         self.web = LazySite(settings)
         self.certificates: list[Reloadable[Any]] = []
-        self.on_broker: Callable[[RunningBroker], None] = lambda broker: None
+        self.on_broker_running: Callable[[RunningBroker], None] = lambda broker: None
         """Called once, before the broker serves clients."""
         self.scrub_voter: Callable[[], Awaitable[None]] | None = None
         """Checks the controller's Raft files for damage.

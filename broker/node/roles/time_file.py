@@ -22,16 +22,16 @@ import struct
 import zlib
 from typing import Final
 
-from controller.active.timekeeper import RESTART_MS_MAX, Timekeeper
+from controller.active.timekeeper import CLOCK_JUMP_AT_START_MS_MAX, Timekeeper
 from ottla.core.clock import ClusterTime
 from storage.vfs import Vfs, read_file, replace_file
 
 logger = logging.getLogger(__name__)
 
 TIME_FILE_NAME: Final = "clock.state"
-SAVE_INTERVAL_MS: Final = RESTART_MS_MAX // 3
+SAVE_INTERVAL_MS: Final = CLOCK_JUMP_AT_START_MS_MAX // 3
 _POLL_SECONDS: Final = 1.0
-_FIELDS: Final = struct.Struct(">q?qq")
+_CLUSTER_TIME_STRUCT: Final = struct.Struct(">q?qq")
 
 
 class TimeFile:
@@ -49,7 +49,7 @@ class TimeFile:
         """
         try:
             data = read_file(self._vfs, self._path)
-            time = ClusterTime(*_FIELDS.unpack_from(data))
+            time = ClusterTime(*_CLUSTER_TIME_STRUCT.unpack_from(data))
             if data == _encode(time):
                 return time
         except FileNotFoundError:
@@ -81,5 +81,5 @@ class TimeFile:
 
 
 def _encode(time: ClusterTime) -> bytes:
-    fields = _FIELDS.pack(*time)
+    fields = _CLUSTER_TIME_STRUCT.pack(*time)
     return fields + zlib.crc32(fields).to_bytes(4, "big")

@@ -22,14 +22,14 @@ from storage.vfs import Vfs, replace_file
 if TYPE_CHECKING:
     from controller.quorum.voter_files import VoterFiles
 
-STATE_NAME: Final = "voter.damage"
+DAMAGE_FILE_NAME: Final = "voter.damage"
 """The file that records damage. It is written only after damage is found.
 
 The name is not `scrub.state`, because the metadata folder may also be a log directory, which has a
 file of that name.
 """
 INTERVAL_MS_MAX: Final = 60_000
-REWRITE_MS_MAX: Final = 10_000
+REWRITE_WAIT_MS_MAX: Final = 10_000
 POLL_MS: Final = 50
 
 
@@ -39,7 +39,7 @@ class VoterScrub:
     def __init__(self, files: VoterFiles, folder: str, vfs: Vfs, clock: Clock) -> None:
         self._files = files
         self._folder = folder
-        self._path = f"{folder}/{STATE_NAME}"
+        self._path = f"{folder}/{DAMAGE_FILE_NAME}"
         self._vfs = vfs
         self._clock = clock
         self._state = ScrubState(clock.timestamp_ms())
@@ -67,7 +67,7 @@ class VoterScrub:
                 await self._load()
                 self._state.note_damage(len(damaged))
                 await asyncio.to_thread(replace_file, self._vfs, self._path, self._state.encode())
-        for _ in range(REWRITE_MS_MAX // POLL_MS):
+        for _ in range(REWRITE_WAIT_MS_MAX // POLL_MS):
             if not self._files.is_rewrite_due:
                 self._error = ""
                 return

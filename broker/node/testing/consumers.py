@@ -98,7 +98,7 @@ def topics_in_use(node: ControlledNode) -> list[str]:
         for session, topic, _ in _fetched_partitions(node.running.broker)
         if not session.is_closed and session.fetcher[0] in client_ids
     }
-    return [*fetched.union(*map(node.named_topics.of, _consumer_connections(node)))]
+    return [*fetched.union(*map(node.looked_up_topics.of, _consumer_connections(node)))]
 
 
 def _consumer_connections(node: ControlledNode) -> list[Session]:

@@ -130,7 +130,7 @@ class _ObservedHandler(LazyHandler):
             if key in _GROUP_MEMBER_APIS:
                 node.members.note(request.group_id, request.member_id, context.session)
             elif key in _TOPIC_LOOKUP_APIS:
-                node.named_topics.note(
+                node.looked_up_topics.note(
                     context.session, (topic.name for topic in request.topics or ())
                 )
             if node.hold.is_on and key in HELD_APIS and context.client_id != EXEMPT_CLIENT_ID:
@@ -171,11 +171,11 @@ class ControlledNode:
         """The broker's parts, or None until it has registered. Set before clients are served."""
         self._waiting: list[Callable[[RunningBroker], None]] = []
         self._states: dict[object, Any] = {}
-        parts.on_broker = self._on_broker_running
+        parts.on_broker_running = self._on_broker_running
         self.clock = MovedClock(parts.clock)
         self.lock_clock = ShareLockClock()
         self.members = MemberConnections()
-        self.named_topics = LookedUpTopics()
+        self.looked_up_topics = LookedUpTopics()
         self.hold = RequestHold()
         parts.clock = self.clock
         parts.wrap_handlers = self._wrap_handlers

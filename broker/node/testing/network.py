@@ -34,7 +34,7 @@ _SILENT_SECONDS_MAX: Final = 20.0
 """A silenced connection is closed after this time, as the kernel would close a really silent one
 (broker/rpc/silence.py).
 """
-_KEEPALIVE_SECONDS: Final = (channels.KEEPALIVE_MS + channels.PING_MS_MAX) / 1000
+_KEEPALIVE_SECONDS: Final = (channels.KEEPALIVE_MS + channels.PING_TIMEOUT_MS) / 1000
 """After this time gRPC ends a silent call."""
 _POLL_SECONDS: Final = 0.1
 _DISCARD_BUFFER: Final = memoryview(bytearray(16 * 1024))
@@ -89,11 +89,11 @@ class _PartitionedPeer(Peer):
 
     def __init__(self, network_partitions: NetworkPartitions, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._callers = network_partitions
+        self._network_partitions = network_partitions
         self._has_lost_message = False
 
     def is_cut(self) -> bool:
-        return self._peer_id in self._callers.ports
+        return self._peer_id in self._network_partitions.ports
 
     def send(self, message: Message) -> None:
         if self.is_cut():
@@ -140,7 +140,7 @@ class NetworkPartitions:
         self._cut_off_user_agents: set[str] = set()
         self.ports: Mapping[int, int] = {}
         """The internal port of each node that is cut off. Any thread may read it."""
-        node.parts.admits_call = self._admits
+        node.parts.admits_call = self._admit_connection
 
     def cut(self, ports: Mapping[int, int]) -> None:
         """Cut off the nodes in `ports`, and heal the partition for all other nodes."""
@@ -151,17 +151,17 @@ class NetworkPartitions:
                 silence.end()
         for connection, caller in list(self._callers_by_connection.items()):
             if caller in self._cut_off_user_agents:
-                self._silence(connection, caller)
+                self._black_hole_connection(connection, caller)
 
-    def _admits(self, connection: Http2Connection, user_agent: str) -> bool:
+    def _admit_connection(self, connection: Http2Connection, user_agent: str) -> bool:
         caller = user_agent.partition(" ")[0]  # gRPC appends its own name
         if caller in self._cut_off_user_agents:
-            self._silence(connection, caller)
+            self._black_hole_connection(connection, caller)
             return False
         self._callers_by_connection[connection] = caller
         return True
 
-    def _silence(self, connection: Http2Connection, caller: str) -> None:
+    def _black_hole_connection(self, connection: Http2Connection, caller: str) -> None:
         has_served = self._callers_by_connection.pop(connection, None) is not None
         transport = connection.detach()
         if transport is not None and not transport.is_closing():

@@ -19,7 +19,7 @@ from broker.replication.state.disk_delay import NO_DELAY
 from broker.replication.stream.frames import LastBatch, Subscribe
 from broker.replication.stream.last_batch import last_batch_of
 from broker.replication.stream.truncation import (
-    SET_ASIDE,
+    SET_ASIDE_LOG_EPOCH,
     Diverging,
     decide_truncation,
     last_record_epoch,
@@ -48,7 +48,7 @@ class Diverged(Exception):
         super().__init__(f"offsets {first_offset} to {end_offset - 1}")
 
 
-class NotCopiedYet(Exception):
+class BackupPending(Exception):
     """Raised instead of truncating, while the records are copied for the operator (cut_copy.py)."""
 
 
@@ -110,7 +110,7 @@ class FollowedPartition:
         Once a leader accepts the request, it assumes that the follower has all records up to the
         reported end. An unproven log may not have them, so its request reports NO_OFFSET, which no
         leader accepts. The leader responds with its log start offset, which is passed to
-        `resolve_unproven`.
+        `try_keep_unproven_log`.
 
         Raises NotCached if the request needs bytes that are not in the page cache.
         """
@@ -141,7 +141,7 @@ class FollowedPartition:
         self.loads = 0
         return found
 
-    def resolve_unproven(self, leader_start_offset: int) -> bool:
+    def try_keep_unproven_log(self, leader_start_offset: int) -> bool:
         """Return whether an unproven log can be kept, given the leader's log start offset.
 
         If only the start of the log is in doubt, the log is kept unless the leader has earlier
@@ -153,7 +153,7 @@ class FollowedPartition:
         if log.facts.trust is LogTrust.UNPROVEN or leader_start_offset < log.log_start_offset:
             partition.host.log_unproven(partition)
             return False
-        log.facts.note_compared()
+        log.facts.note_log_matches_leader()
         return True
 
     def note_refused(self, log: Log, position: int, error: ProtocolError) -> None:
@@ -209,18 +209,18 @@ class FollowedPartition:
         """Truncate by leader epoch (KIP-101, KIP-279).
 
         Raises Diverged instead if that could remove committed records, or if the leader demands it.
-        Raises NotCopiedYet if the caller must try again later.
+        Raises BackupPending if the caller must try again later.
         """
         partition = self.partition
         log = partition.usable_log
         end = log.log_end_offset
         first = max(diverging.end_offset, log.log_start_offset)
-        if diverging.leader_epoch == SET_ASIDE and first < end:
+        if diverging.leader_epoch == SET_ASIDE_LOG_EPOCH and first < end:
             raise Diverged(first, end)
         target = decide_truncation(diverging, log.epochs.entries, log.log_start_offset, end)
         self._check_uncommitted(target)
         if not self.cut_copy.is_ready(log, target):
-            raise NotCopiedYet
+            raise BackupPending
         logger.info(
             "%s-%d: truncating from %d to %d; the leader ends epoch %d at %d (high watermark here "
             "%d)",

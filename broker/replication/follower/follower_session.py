@@ -17,10 +17,14 @@ from collections.abc import Callable, Iterator
 from typing import TypeAlias
 
 from broker.replication.compaction import CompactionReport, LeaderCompactionState, can_continue_log
-from broker.replication.follower.followed_partition import Diverged, FollowedPartition, NotCopiedYet
+from broker.replication.follower.followed_partition import (
+    BackupPending,
+    Diverged,
+    FollowedPartition,
+)
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
-from broker.replication.state.disk_delay import SLOW_MS
+from broker.replication.state.disk_delay import SLOW_WRITE_MS
 from broker.replication.stream import frames
 from broker.replication.stream.frames import Buffer
 from broker.replication.stream.truncation import Diverging
@@ -185,7 +189,7 @@ class FollowerSession:
             else:
                 self._receive_control(kind, number, body)
         if self._writer is not None:
-            self._writer.write_if_alone()
+            self._writer.write_now_if_single_append()
         if (
             not self._outgoing_frames
             and self.heard_ms - self._sent_ms >= self._settings.keepalive_ms // 2
@@ -306,7 +310,7 @@ class FollowerSession:
         except ProtocolError as error:
             self._on_log_error(followed, error)
             return
-        followed.partition.note_compared()
+        followed.partition.note_log_matches_leader()
         followed.backoff.reset()
         followed.rounds = 0
         followed.acknowledged = None
@@ -350,8 +354,8 @@ class FollowerSession:
                 self._send(frames.frame(frames.COMPACTED, number, body))
 
         partition = self._streaming[number].partition
-        partition.compaction.on_limits(limits, send)
-        partition.check_soon()
+        partition.compaction.on_deletion_limits(limits, send)
+        partition.schedule_periodic_check()
 
     def _apply_leader_state(self, followed: FollowedPartition) -> None:
         """Adopt the leader's high watermark and deletions, as far as this follower has written."""
@@ -396,7 +400,7 @@ class FollowerSession:
             self._subscribe(followed)
 
     def _resolve_unproven(self, followed: FollowedPartition, leader_start_offset: int) -> None:
-        if followed.resolve_unproven(leader_start_offset):
+        if followed.try_keep_unproven_log(leader_start_offset):
             self._subscribe(followed)
 
     def _try_log_change(self, followed: FollowedPartition, action: Callable[[], None]) -> bool:
@@ -415,7 +419,7 @@ class FollowerSession:
             self._pause(followed, STORAGE_RETRY_MS, unsubscribe=False)
             partition.host.log_diverged(partition)
             return False
-        except NotCopiedYet:
+        except BackupPending:
             followed.rounds -= 1
             self._pause(followed, followed.backoff.next_ms(), unsubscribe=False)
             return False
@@ -523,14 +527,14 @@ class FollowerSession:
             self._unacknowledged[followed] = None
             return
         if followed.partition.consumer_view.has_readers != followed.reported_readers:
-            self._report_readers(followed, followed.subscription)
+            self._report_has_consumers(followed, followed.subscription)
         followed.acknowledged = end_offset
         self._send(frames.encode_acknowledgement(followed.subscription, end_offset))
 
     def _must_wait_for_throttle(self, followed: FollowedPartition) -> bool:
         return self._throttle.wait_ms(self._clock.now_ms()) > 0 and self._is_throttled(followed)
 
-    def _report_readers(self, followed: FollowedPartition, subscription: int) -> None:
+    def _report_has_consumers(self, followed: FollowedPartition, subscription: int) -> None:
         if followed.partition.host.level >= Level.READER_REPORTS:
             followed.reported_readers = followed.partition.consumer_view.has_readers
             body = frames.READERS_BODY.pack(followed.reported_readers)
@@ -559,7 +563,8 @@ class FollowerSession:
         # Finish queued writes first: the leader treats the log end offset in SUBSCRIBE as written,
         # unless the request reports a slow disk.
         if _is_writing(partition) and (
-            followed.reported_disk.now_ms < SLOW_MS or partition.usable_log.writes.has_slow_steps
+            followed.reported_disk.now_ms < SLOW_WRITE_MS
+            or partition.usable_log.writes.has_slow_steps
         ):
             self._awaiting_writes[followed] = None
             return

@@ -118,11 +118,11 @@ class FollowerStream:
     def poll_silence(self) -> bool:
         """Return whether the leader has sent nothing since the last call. Always False if the
         stream is neither connected nor trying to connect."""
-        self._note_heard()
+        self._note_leader_activity()
         is_heard, self._is_heard = self._is_heard, False
         return not is_heard and (self._is_needed.is_set() or self._session is not None)
 
-    def _note_heard(self) -> None:
+    def _note_leader_activity(self) -> None:
         if self._session is not None and self._session.is_heard:
             self._is_heard, self._session.is_heard = True, False
 
@@ -198,7 +198,7 @@ class FollowerStream:
                     session.follow(partition)
                 await self._run_session(session, stream, sender)
             finally:
-                self._note_heard()
+                self._note_leader_activity()
                 session.close()
                 self._session = None
 

@@ -70,13 +70,13 @@ class DiskSpace:
         lacking, remaining = self, dict(offers)
         chosen: list[T] = []
         while remaining and len(chosen) < count_max:
-            best = max(remaining, key=lambda key: lacking._coverage(remaining[key]))
+            best = max(remaining, key=lambda key: lacking._coverage_sort_key(remaining[key]))
             chosen.append(best)
             if (lacking := lacking - remaining.pop(best)) == DiskSpace():
                 return chosen
         return []
 
-    def _coverage(self, offer: DiskSpace) -> tuple[float, float]:
+    def _coverage_sort_key(self, offer: DiskSpace) -> tuple[float, float]:
         """Return a sort key: the share of this amount that `offer` covers, then its excess."""
         pairs = (offer.size_bytes, self.size_bytes), (offer.inodes, self.inodes)
         shares = [offered / lacking for offered, lacking in pairs if lacking]

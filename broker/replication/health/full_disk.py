@@ -42,7 +42,7 @@ TOPICS_SHOWN_MAX: Final = 3
 TOPICS_NAMED_MAX: Final = 8
 """The most topics in the steps of one alternative."""
 FOLDERS_NAMED_MAX: Final = 8
-RESUME_INODES: Final = 16
+FREE_INODES_TO_RESUME: Final = 16
 """A disk with fewer free inodes may refuse a new segment or log, since each has several files."""
 SHORT_RETENTION_MS: Final = 1_000
 
@@ -109,7 +109,7 @@ class _DiskAdvisor:
             ProblemKind.DISK_LOW,
             f"the disk of log directory {self._directory.path} {what_is_left}"
             f"{self._describe_usage(lacking)}",
-            *self._first_steps(lacking, "before writes are refused"),
+            *self._first_remedy_steps(lacking, "before writes are refused"),
             *self._lossless_steps(lacking),
         )
 
@@ -119,7 +119,7 @@ class _DiskAdvisor:
         `below_limit` is how much must be freed for the milder `disk_low` warning to end as well.
         """
         space, inodes = self._directory.free_space, self._directory.free_space.capacity.inodes
-        lacking_inodes = 0 if inodes is None else max(0, RESUME_INODES - inodes.free)
+        lacking_inodes = 0 if inodes is None else max(0, FREE_INODES_TO_RESUME - inodes.free)
         cause = f"the disk of log directory {self._directory.path} is full"
         if not (space.lacking_bytes or lacking_inodes):
             return Problem.with_steps(
@@ -147,7 +147,7 @@ class _DiskAdvisor:
         return Problem.with_steps(
             ProblemKind.DISK_FULL,
             cause + self._describe_usage(lacking),
-            *self._first_steps(lacking, "(writes resume without a restart)"),
+            *self._first_remedy_steps(lacking, "(writes resume without a restart)"),
             *self._lossless_steps(lacking),
             *self._lossy_steps(lacking, below_limit - lacking),
         )
@@ -202,7 +202,7 @@ class _DiskAdvisor:
 
     # The steps
 
-    def _first_steps(self, lacking: DiskSpace, ending: str) -> list[Step]:
+    def _first_remedy_steps(self, lacking: DiskSpace, ending: str) -> list[Step]:
         enlarge = self._enlarge_step(lacking, ending)
         if not self._deleted_space.covers(lacking):
             return [enlarge]
@@ -222,10 +222,10 @@ class _DiskAdvisor:
 
     def _lossless_steps(self, lacking: DiskSpace) -> Iterator[Step]:
         if (self._deleted_space + _size_of_folders(self._redundant_folders)).covers(lacking):
-            yield from _alternative("otherwise", self._remove_redundant_steps())
+            yield from _as_alternative_remedy("otherwise", self._remove_redundant_steps())
         if self._incoming_move_space.covers(lacking):
-            yield from _alternative("otherwise", self._cancel_move_steps())
-        yield from _alternative("otherwise", self._shorten_local_retention_steps(lacking))
+            yield from _as_alternative_remedy("otherwise", self._cancel_move_steps())
+        yield from _as_alternative_remedy("otherwise", self._shorten_local_retention_steps(lacking))
         if self._can_drain() and (self._incoming_move_space + size_of(self._replicas)).covers(
             lacking
         ):
@@ -251,7 +251,7 @@ class _DiskAdvisor:
         lacking -= redundant
         if steps := deletion_steps(self._logs, self._replicas, self._state, lacking, margin):
             harmless = [*self._remove_redundant_steps(), *self._cancel_move_steps()]
-            yield from _alternative("as a last resort", [*harmless, *steps])
+            yield from _as_alternative_remedy("as a last resort", [*harmless, *steps])
 
     def _remove_redundant_steps(self) -> list[Step]:
         """Return steps that delete the largest redundant folders. Any further folders are listed
@@ -335,6 +335,6 @@ def _size_of_folders(folders: Sequence[SetAsideFolder]) -> DiskSpace:
     )
 
 
-def _alternative(condition: str, steps: Sequence[Step]) -> list[Step]:
+def _as_alternative_remedy(condition: str, steps: Sequence[Step]) -> list[Step]:
     """Return `steps` as one alternative remedy, whose first step is introduced by `condition`."""
     return [steps[0].only_if(condition), *steps[1:]] if steps else []

@@ -216,7 +216,7 @@ class PeerWatch:
             return
         self._report_unreachable(partition)
         if key not in self._new_leaderships:
-            partition.machine.on_silent(self._silent_followers)
+            partition.machine.on_silent_followers(self._silent_followers)
             if finalized_level(self._metadata.state) >= Level.SUCCESSORS:
                 partition.machine.on_silent_brokers(self._silent_followers)
         partition.tick()

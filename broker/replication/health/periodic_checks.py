@@ -73,7 +73,7 @@ class PeriodicChecks:
         if self.deadlines and (now := self._clock.timestamp_ms()) >= self._first_deadline_ms:
             for replica in [replica for replica, at_ms in self.deadlines.items() if at_ms <= now]:
                 del self.deadlines[replica]
-                replica.check_soon()
+                replica.schedule_periodic_check()
             self._first_deadline_ms = min(self.deadlines.values(), default=NEVER)
         due = [*self.changed]
         self.changed.clear()
@@ -84,12 +84,12 @@ class PeriodicChecks:
             replica.tick()  # this marks the replica as changed, so it is checked again
         if replica.log is not None and (replica.log.config.compacts or replica in self.deadlines):
             replica.compaction.exchange(replica.log)
-            self.plan_exchange(replica)
+            self.schedule_compaction_exchange(replica)
 
-    def plan_exchange(self, replica: Partition) -> None:
+    def schedule_compaction_exchange(self, replica: Partition) -> None:
         """Schedule the replica's next `ReplicaCompaction.exchange`. Call this after
         each exchange."""
-        deadline_ms = replica.compaction.next_exchange_ms(replica.log)
+        deadline_ms = replica.compaction.next_progress_exchange_ms(replica.log)
         if deadline_ms == NEVER or replica.machine.role is Role.OFFLINE:
             self.deadlines.pop(replica, None)
         else:

@@ -26,7 +26,7 @@ from storage.vfs import NotCached, run_from_page_cache
 COLD_READS_MAX = 4
 """The limit on concurrent disk reads per stream. Each reads up to one message's worth of data, or
 one larger batch."""
-THREAD_BYTES_MIN = 256 * 1024
+THREADED_READ_BYTES_MIN = 256 * 1024
 """On the catch-up stream, a read of at least this size uses a thread even if it is in the page
 cache, so that clients are not delayed.
 """
@@ -112,7 +112,9 @@ class BatchSource:
             return None
         if found is None or isinstance(found, tuple):
             return found
-        if (self._catch_up and found.size >= THREAD_BYTES_MIN) or not self._reader.is_cached(found):
+        if (self._catch_up and found.size >= THREADED_READ_BYTES_MIN) or not self._reader.is_cached(
+            found
+        ):
             self._read_cold(subscription, found, is_for_look_up=False)
             return None
         try:

@@ -35,7 +35,7 @@ ReadCallback = Callable[[CheckedBatches | OSError], None]
 
 def read_checked(found: LogSlice) -> CheckedBatches:
     """Read the batches of a slice and check them. Raises DamagedBatch or OSError."""
-    data, next_offset = found.read_with_end()
+    data, next_offset = found.read_with_next_offset()
     return CheckedBatches([data], next_offset)
 
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-RUN_BYTES_MIN: Final = 16 * 1024
+BULK_APPEND_BYTES_MIN: Final = 16 * 1024
 """From this size on, batches are appended as one *run*, without being checked one by one.
 
 Fewer bytes are cheaper to append batch by batch.
@@ -38,7 +38,7 @@ def append_mirrored(partition: Partition, batches: bytearray, record_count: int)
     base_offset = log.log_end_offset
     # Never append a run to a compacted log. The log would record in its manifest that each run may
     # contain a gap in the offsets, although mirrored batches have none.
-    is_run = len(view) >= RUN_BYTES_MIN and not log.config.compacts
+    is_run = len(view) >= BULK_APPEND_BYTES_MIN and not log.config.compacts
     try:
         log.append_as_follower(view, is_checked=is_run)
     except ProtocolError as error:
@@ -57,7 +57,7 @@ def append_mirrored(partition: Partition, batches: bytearray, record_count: int)
         partition.on_written()
 
 
-def begin_at(partition: Partition, offset: int) -> None:
+def start_log_at(partition: Partition, offset: int) -> None:
     """Make a new log start at `offset` instead of 0, so that mirrored records keep their offsets.
 
     The log must never have had a record. Replication to the followers restarts, so that their logs

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from broker.replication.partition import Partition
 
 
-def check_may_overrule(leader: Partition, follower_id: int, offset: int) -> None:
+def check_leader_batch_is_trusted(leader: Partition, follower_id: int, offset: int) -> None:
     """Check that the leader's batch at `offset` can be trusted, although the follower's differs.
 
     Raises NOT_LEADER_OR_FOLLOWER if it cannot, so that the follower asks again later.

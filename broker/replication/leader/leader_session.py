@@ -186,7 +186,7 @@ class LeaderSession:
             case frames.COMPACTED:
                 report = CompactionReport(*frames.COMPACTED_BODY.unpack(body))
                 subscription.partition.compaction.on_report(self.follower_id, report)
-                subscription.partition.check_soon()
+                subscription.partition.schedule_periodic_check()
             case frames.DISK_DELAY:
                 subscription.on_disk_delay_report(DiskDelay(*frames.DELAY_BODY.unpack(body)))
                 self._queue.regroup(subscription)
@@ -304,7 +304,7 @@ class LeaderSession:
             self._is_state_due = True
             self._wake()
 
-    def send_limits(self, subscription: Subscription, limits: DeletionLimits) -> None:
+    def send_deletion_limits(self, subscription: Subscription, limits: DeletionLimits) -> None:
         if limits != subscription.limits:
             subscription.limits = limits
             body = frames.LIMITS_BODY.pack(*limits)

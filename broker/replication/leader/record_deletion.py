@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-HIGH_WATERMARK = -1
+DELETE_TO_HIGH_WATERMARK = -1
 """The request offset that means "delete up to the high watermark"."""
 
 
@@ -34,7 +34,7 @@ def check_deletion(partition: Partition, offset: int) -> int:
             ErrorCode.POLICY_VIOLATION,
             f"{partition.topic} is compacted, and its cleanup.policy lacks delete",
         )
-    if offset == HIGH_WATERMARK:
+    if offset == DELETE_TO_HIGH_WATERMARK:
         offset = partition.high_watermark
     if not 0 <= offset <= partition.high_watermark:
         raise ProtocolError(

@@ -22,11 +22,11 @@ LINGER_BYTES: Final = 128 * 1024
 UNAWAITED_LINGER_BYTES: Final = 512 * 1024
 """If no acks=all producer waits for a partition, its data can be held back beyond LINGER_BYTES,
 until the partition has this many unsent bytes (`SendQueue.maybe_defer`)."""
-LATE_ACK_MS: Final = 3
+LATE_ACK_THRESHOLD_MS: Final = 3
 """An acknowledgement is *late* if it takes this much longer than the stream's shortest round trip.
 That indicates a busy broker."""
 LATE_ACK_BYTES_MIN: Final = 8 * 1024
-"""An acknowledgement that covers fewer bytes than this never counts as late (LATE_ACK_MS). A late
+"""An acknowledgement that covers fewer bytes than this never counts as late (LATE_ACK_THRESHOLD_MS). A late
 one makes the leader hold new data back, which would delay low-traffic partitions."""
 LINGER_MS_MAX: Final = 20
 """Roughly the longest time for which the leader holds new data back for batching, while it waits
@@ -34,16 +34,16 @@ for the follower to acknowledge the previous message."""
 ROUND_TRIP_MS_MAX: Final = 1_000
 LARGE_FRAME_BYTES: Final = 128 * 1024
 """A frame of at least this size is *large*. Partitions with large frames send after the others."""
-LARGE_FRAME_LIMIT_MS: Final = 1_000
+LARGE_FRAME_LIMIT_DURATION_MS: Final = 1_000
 LARGE_FRAME_BYTES_PER_MS: Final = 256 * 1024
 """Limits large frames, so that small frames do not queue behind them.
 
 A large frame is sent only while the stream's unacknowledged bytes are below this value times the
 shortest round-trip time. A high-latency link thus gets a higher limit and stays busy. The limit
-applies for one second (LARGE_FRAME_LIMIT_MS) after each small frame.
+applies for one second (LARGE_FRAME_LIMIT_DURATION_MS) after each small frame.
 """
 THROTTLED_BYTES_MIN = 64 * 1024
-THROTTLED_SHARE_MS = 200
+THROTTLED_IN_FLIGHT_WINDOW_MS = 200
 """Unacknowledged data for throttled replicas is limited to the leader's throttle rate times this
 duration. The duration is short because each leader can send that much before the follower's own
 throttle takes effect."""
@@ -148,7 +148,7 @@ class SendQueue:
             return self._internal
         return self._large if subscription.large and not self._catch_up else self._others
 
-    def _set_large(self, subscription: Subscription, is_large: bool) -> None:
+    def _set_has_large_frames(self, subscription: Subscription, is_large: bool) -> None:
         subscription.large = is_large
         self.regroup(subscription)
 
@@ -178,7 +178,7 @@ class SendQueue:
         subscription.gathered_bytes += size
         if self._gathered_bytes >= LINGER_BYTES:
             if size >= LARGE_FRAME_BYTES and subscription not in subscription.group:
-                self._set_large(subscription, True)
+                self._set_has_large_frames(subscription, True)
             if any(self._small_groups):
                 self._wake()
         if not (subscription.linger_until_ms and self.maybe_defer(subscription)):
@@ -191,7 +191,7 @@ class SendQueue:
         have collected. The wait ends at the latest about LINGER_MS_MAX after the partition's
         previous frame was sent.
 
-        The wait ends earlier if the follower acknowledges that frame promptly (see LATE_ACK_MS). A
+        The wait ends earlier if the follower acknowledges that frame promptly (see LATE_ACK_THRESHOLD_MS). A
         late acknowledgement suggests that the leader or the follower is busy. The data then keeps
         waiting, because fewer messages leave a busy broker more time for producers.
         """
@@ -303,7 +303,7 @@ class SendQueue:
         bytes_max = self._credit_bytes // 2
         if self._throttle is None or self._throttle.bytes_per_second == UNLIMITED:
             return min(bytes_max, THROTTLED_BYTES_WITHOUT_RATE)
-        share = self._throttle.bytes_per_second * THROTTLED_SHARE_MS // 1_000
+        share = self._throttle.bytes_per_second * THROTTLED_IN_FLIGHT_WINDOW_MS // 1_000
         return min(bytes_max, max(share, THROTTLED_BYTES_MIN))
 
     # ---- bytes in flight
@@ -320,9 +320,9 @@ class SendQueue:
         self._deferred.pop(subscription, None)
         self._sent_ms = now_ms
         if size >= LARGE_FRAME_BYTES or subscription.large:
-            self._set_large(subscription, size >= LARGE_FRAME_BYTES)
+            self._set_has_large_frames(subscription, size >= LARGE_FRAME_BYTES)
         else:
-            self._large_limited_until_ms = now_ms + LARGE_FRAME_LIMIT_MS
+            self._large_limited_until_ms = now_ms + LARGE_FRAME_LIMIT_DURATION_MS
         # Do not linger for an acknowledgement that an fsync, a slow disk or a large frame delays.
         if not (subscription.partition.durable or subscription.slow or subscription.large):
             self._awaited = subscription
@@ -343,5 +343,8 @@ class SendQueue:
         subscription.group.in_flight.bytes -= freed
         if freed and now_ms - sent_ms < self._round_trip_ms:
             self._round_trip_ms = now_ms - sent_ms
-        if freed < LATE_ACK_BYTES_MIN or now_ms - sent_ms < self._round_trip_ms + LATE_ACK_MS:
+        if (
+            freed < LATE_ACK_BYTES_MIN
+            or now_ms - sent_ms < self._round_trip_ms + LATE_ACK_THRESHOLD_MS
+        ):
             subscription.linger_until_ms = 0

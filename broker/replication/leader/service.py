@@ -42,7 +42,7 @@ from broker.replication.throttle import Throttle
 from broker.rpc.server import CallContext, GrpcServer
 from broker.rpc.stream import StreamClosed
 from controller.callers import Caller
-from controller.channels import PADDING
+from controller.channels import MTU_PROBE_PADDING
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import Uuid
@@ -237,7 +237,7 @@ class ReplicationService:
             protocol_version=PROTOCOL_VERSION,
             leader_id=settings.node_id,
             heartbeat_interval_ms=settings.keepalive_ms,
-            padding=PADDING if self._level() >= Level.SUCCESSORS else b"",
+            padding=MTU_PROBE_PADDING if self._level() >= Level.SUCCESSORS else b"",
         )
         await stream.write(welcome.SerializeToString())
         return hello

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, NoReturn
 from broker.replication.compaction import CompactionReport, is_outdated
 from broker.replication.feed import Batches, Stream
 from broker.replication.leader.cold_reads import CheckedBatches
-from broker.replication.leader.disputes import check_may_overrule
+from broker.replication.leader.disputes import check_leader_batch_is_trusted
 from broker.replication.partition import Partition
-from broker.replication.state.disk_delay import SLOW_MS, DiskDelay
+from broker.replication.state.disk_delay import SLOW_WRITE_MS, DiskDelay
 from broker.replication.stream.frames import Subscribe
 from broker.replication.stream.truncation import (
-    SET_ASIDE,
+    SET_ASIDE_LOG_EPOCH,
     Diverging,
     LogComparison,
     Matched,
@@ -190,18 +190,19 @@ class Subscription:
                 self.follower_id,
                 partition.host.clock.now_ms(),
                 is_longer=subscribe.log_end_offset > machine.epoch_start_offset,
-                dissents=has_other_batch and isinstance(self._compare(subscribe), Matched),
+                dissents=has_other_batch
+                and isinstance(self._compare_follower_log(subscribe), Matched),
             )
         partition.serving.check_leader(subscribe.leader_epoch)
-        log, comparison = partition.usable_log, self._compare(subscribe)
+        log, comparison = partition.usable_log, self._compare_follower_log(subscribe)
         if isinstance(comparison, ResetTo) and self.has_lost_records(subscribe):
-            return Diverging(SET_ASIDE, log.deleted_below)
+            return Diverging(SET_ASIDE_LOG_EPOCH, log.deleted_below)
         if isinstance(comparison, Matched) and has_other_batch:
-            check_may_overrule(partition, self.follower_id, subscribe.log_end_offset - 1)
-            return Diverging(SET_ASIDE, subscribe.log_end_offset - 1)
+            check_leader_batch_is_trusted(partition, self.follower_id, subscribe.log_end_offset - 1)
+            return Diverging(SET_ASIDE_LOG_EPOCH, subscribe.log_end_offset - 1)
         return comparison
 
-    def _compare(self, subscribe: Subscribe) -> LogComparison:
+    def _compare_follower_log(self, subscribe: Subscribe) -> LogComparison:
         log = self.partition.usable_log
         return compare_logs(subscribe, log.epochs.entries, log.log_start_offset, log.log_end_offset)
 
@@ -240,15 +241,15 @@ class Subscription:
         partition = self.partition
         if partition.feed.remove(self):
             partition.machine.on_unsubscribed(self.follower_id)
-            partition.check_soon()
+            partition.schedule_periodic_check()
 
     # ---- from the follower
 
     def on_disk_delay_report(self, delay: DiskDelay) -> None:
-        self.slow = delay.now_ms >= SLOW_MS
+        self.slow = delay.now_ms >= SLOW_WRITE_MS
         self.partition.machine.on_disk_delay(self.follower_id, delay)
         if self.slow:
-            self.partition.check_soon()
+            self.partition.schedule_periodic_check()
             self.partition.host.watch_disks(self.partition)
 
     def log_start_saved(self, log_start_offset: int) -> None:

@@ -25,7 +25,7 @@ from __future__ import annotations
 from enum import Enum, auto
 
 from controller.metadata.state import PartitionMetadata
-from storage.names import DAMAGED_ENDING, DIVERGED_ENDING
+from storage.names import DAMAGED_FOLDER_SUFFIX, DIVERGED_FOLDER_SUFFIX
 
 
 class LogState(Enum):
@@ -56,7 +56,11 @@ class LogState(Enum):
         lost records. Its log may then have records that the leader lacks, so it gets the suffix of
         a diverged log.
         """
-        return DIVERGED_ENDING if self is LogState.DIVERGED or is_unmatched else DAMAGED_ENDING
+        return (
+            DIVERGED_FOLDER_SUFFIX
+            if self is LogState.DIVERGED or is_unmatched
+            else DAMAGED_FOLDER_SUFFIX
+        )
 
 
 class Action(Enum):

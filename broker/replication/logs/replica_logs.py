@@ -271,7 +271,7 @@ class ReplicaLogs:
         before = self._states.pop(key, None)
         if before is LogState.RENAMED:
             # This log is new and empty, so mark it as trusted, or it would be replaced again.
-            outcome.facts.note_compared()
+            outcome.facts.note_log_matches_leader()
         if outcome.facts.trust is LogTrust.SOUND or (before is not None and before.is_readable):
             return outcome
         logger.error("%s-%d: %s", topic.name, index, _DISTRUST_REASONS[outcome.facts.trust])

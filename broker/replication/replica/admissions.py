@@ -1,7 +1,7 @@
 """Tracks a leader's pending checks that a producer's transaction is open (KIP-890).
 
 Before a transaction's first batch is appended, the leader asks the transaction coordinator whether
-the transaction includes this partition. An `Admission` represents one such check. If the
+the transaction includes this partition. An `TransactionVerification` represents one such check. If the
 transaction ends before the response arrives, the batch must be rejected, or it would open a
 transaction that nobody ends.
 """
@@ -10,13 +10,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from broker.replication.interfaces import Admission, TransactionMarker
+from broker.replication.interfaces import TransactionMarker, TransactionVerification
 
 if TYPE_CHECKING:
     from broker.replication.state.partition_machine import PartitionMachine
 
 
-class PendingAdmissions:
+class PendingTransactionChecks:
     """Owns a leader's checks that wait for the response of a transaction coordinator.
 
     A marker that the leader appends meanwhile invalidates the checks of its producer. A request
@@ -27,10 +27,10 @@ class PendingAdmissions:
 
     def __init__(self, machine: PartitionMachine) -> None:
         self._machine = machine
-        self._pending: set[Admission] = set()
+        self._pending: set[TransactionVerification] = set()
 
-    def begin(self, producer_id: int, producer_epoch: int) -> Admission:
-        admission = Admission(producer_id, producer_epoch, self._machine.leader_epoch)
+    def begin(self, producer_id: int, producer_epoch: int) -> TransactionVerification:
+        admission = TransactionVerification(producer_id, producer_epoch, self._machine.leader_epoch)
         self._pending.add(admission)
         return admission
 
@@ -39,7 +39,7 @@ class PendingAdmissions:
             if admission.may_be_ended_by(marker):
                 admission.is_valid = False
 
-    def is_admitted(self, admission: Admission) -> bool:
+    def is_admitted(self, admission: TransactionVerification) -> bool:
         """Whether the coordinator's confirmation of an open transaction is still valid.
 
         It is invalid if, since `begin`, a marker has ended the producer's transaction or
@@ -49,5 +49,5 @@ class PendingAdmissions:
         is_same_leader = machine.is_leader and machine.leader_epoch == admission.leader_epoch
         return admission.is_valid and is_same_leader
 
-    def end(self, admission: Admission) -> None:
+    def end(self, admission: TransactionVerification) -> None:
         self._pending.discard(admission)

@@ -44,7 +44,7 @@ def check_not_retry_of_damaged(log: Log, batch: memoryview, *, has_followers: bo
     if header.producer_id < 0 or header.base_sequence < 0:
         return
     producer = log.producers.get(header.producer_id)
-    if producer is not None and producer.has_passed(header):
+    if producer is not None and producer.has_appended_sequence(header):
         must_wait = all(kept.first_sequence != header.base_sequence for kept in producer.batches)
     else:
         last_offset = None if producer is None else producer.last_offset

@@ -18,9 +18,9 @@ from typing import Final, NamedTuple
 
 SAMPLE_MS: Final = 250
 DELAY_STEP_MS_MIN: Final = 50
-SLOW_MS: Final = 200
+SLOW_WRITE_MS: Final = 200
 """A disk counts as slow only if its writes take at least this long."""
-SLOWER_FACTOR: Final = 4
+FAR_SLOWER_FACTOR: Final = 4
 """A disk is "far slower" if its delay is at least this many times another's."""
 LEAVE_ISR_AFTER_MS: Final = 5_000
 """A replica leaves the ISR after its disk has been far slower than the others for this long."""
@@ -40,7 +40,7 @@ the ISR. This is the longest recovery time.
 The recovery time starts at 10 s (RECOVERY_MS_MIN) and doubles with each relapse. It is reset once
 the disk has been fast for twice RECOVERY_MS_MAX.
 """
-STUCK_SAMPLES: Final = 60
+SAMPLES_UNTIL_STUCK: Final = 60
 """If one disk operation lasts this many samples (15 s), the broker reports the disk as full, so
 that replicas on other brokers take over."""
 _DELAY_MS_MAX: Final = 1 << 20
@@ -62,18 +62,18 @@ def is_far_slower(delay_ms: int, others: Iterable[DiskDelay], required_in_sync: 
     """Whether a disk whose writes take `delay_ms` is too slow for the ISR.
 
     `others` are the delays of the other ISR members. The disk is too slow if `delay_ms` is at least
-    SLOW_MS, and enough of the others are at least SLOWER_FACTOR times faster. Enough means
+    SLOW_WRITE_MS, and enough of the others are at least FAR_SLOWER_FACTOR times faster. Enough means
     HEALTHY_MEMBERS_MIN or `required_in_sync` (the minimum ISR size), whichever is larger.
 
     Because delays are rounded down, each of `others` counts as twice its value, and as at least
     DELAY_STEP_MS_MIN. For example, a delay of 50 ms is fast enough only if `delay_ms` is 400 or
     more.
     """
-    if delay_ms < SLOW_MS:
+    if delay_ms < SLOW_WRITE_MS:
         return False
     # The real delay can be almost twice the rounded one.
     healthy = sum(
-        SLOWER_FACTOR * max(2 * other.now_ms, DELAY_STEP_MS_MIN) <= delay_ms for other in others
+        FAR_SLOWER_FACTOR * max(2 * other.now_ms, DELAY_STEP_MS_MIN) <= delay_ms for other in others
     )
     return healthy >= max(HEALTHY_MEMBERS_MIN, required_in_sync)
 
@@ -106,15 +106,15 @@ class DelayHistory:
     def is_slow(self) -> bool:
         """Whether the disk has had a lasting slowdown and has not yet recovered.
 
-        This becomes True once the delay has been at least SLOW_MS for 4 s. It becomes False once
-        the delay has stayed below SLOW_MS for 10 s. Each further slowdown doubles that recovery
+        This becomes True once the delay has been at least SLOW_WRITE_MS for 4 s. It becomes False once
+        the delay has stayed below SLOW_WRITE_MS for 10 s. Each further slowdown doubles that recovery
         time, up to RECOVERY_MS_MAX.
         """
         return bool(self._peak_delay_ms)
 
     @property
     def is_stuck(self) -> bool:
-        return self._running_samples >= STUCK_SAMPLES
+        return self._running_samples >= SAMPLES_UNTIL_STUCK
 
     def on_sample(self, longest_ms: int, running_ms: int) -> None:
         """Add a sample. `longest_ms` is the duration of the slowest disk operation since the last
@@ -125,7 +125,7 @@ class DelayHistory:
         )
         steps = min(max(self._window), _DELAY_MS_MAX) // DELAY_STEP_MS_MIN
         now_ms = DELAY_STEP_MS_MIN << (steps.bit_length() - 1) if steps else 0
-        if now_ms >= SLOW_MS:
+        if now_ms >= SLOW_WRITE_MS:
             self._slow_samples, self._fast_samples = self._slow_samples + 1, 0
             if self._slow_samples >= SUSTAINED_SLOW_SAMPLES:
                 if not self._peak_delay_ms:

@@ -23,7 +23,12 @@ from enum import Enum
 from itertools import count
 
 from broker.replication.state.commit_waiters import LowWatermark, OffsetWaiters
-from broker.replication.state.disk_delay import LEAVE_ISR_AFTER_MS, NO_DELAY, SLOW_MS, DiskDelay
+from broker.replication.state.disk_delay import (
+    LEAVE_ISR_AFTER_MS,
+    NO_DELAY,
+    SLOW_WRITE_MS,
+    DiskDelay,
+)
 from broker.replication.state.isr import (
     BecameFollower,
     BecameLeader,
@@ -190,10 +195,14 @@ class PartitionMachine:
         if self.role is not Role.LEADER:
             return True
         for follower in self.followers.values():
-            if follower.mark or follower.log_end_offset is None or follower.disk.now_ms >= SLOW_MS:
+            if (
+                follower.mark
+                or follower.log_end_offset is None
+                or follower.disk.now_ms >= SLOW_WRITE_MS
+            ):
                 return False
         is_complete = len(self.followers) < len(self.isr_state.members)
-        return is_complete and self._own_disk.now_ms < SLOW_MS and not self._slow_since_ms
+        return is_complete and self._own_disk.now_ms < SLOW_WRITE_MS and not self._slow_since_ms
 
     @property
     def is_adding_replicas(self) -> bool:
@@ -220,8 +229,8 @@ class PartitionMachine:
     def has_slow_disk(self) -> bool:
         """Whether an ISR member has a slow disk. The caller then runs `on_tick` more often, so that
         the member is removed promptly."""
-        return self._own_disk.now_ms >= SLOW_MS or any(
-            follower.disk.now_ms >= SLOW_MS and replica in self.maximal_isr
+        return self._own_disk.now_ms >= SLOW_WRITE_MS or any(
+            follower.disk.now_ms >= SLOW_WRITE_MS and replica in self.maximal_isr
             for replica, follower in self.followers.items()
         )
 
@@ -281,7 +290,7 @@ class PartitionMachine:
         if self.role is Role.LEADER:
             self._sync_followers(now_ms)
             self._after_isr_change(effects, now_ms)
-            self._release_deletions(effects)
+            self._release_delete_records_waiters(effects)
         return effects
 
     def on_suspended(self) -> Sequence[Effect]:
@@ -321,7 +330,7 @@ class PartitionMachine:
         effects: list[Effect] = []
         if self.role is Role.LEADER:
             self._after_isr_change(effects, now_ms)
-            self._release_deletions(effects)
+            self._release_delete_records_waiters(effects)
         return effects
 
     def on_min_insync_replicas(self, value: int, now_ms: int) -> Sequence[Effect]:
@@ -341,7 +350,9 @@ class PartitionMachine:
 
     # ---- the log
 
-    def on_local_end(self, log_end_offset: int, counted_end: int, now_ms: int) -> Sequence[Effect]:
+    def on_leader_log_end(
+        self, log_end_offset: int, counted_end: int, now_ms: int
+    ) -> Sequence[Effect]:
         """Record the leader's own write progress, and recheck the high watermark.
 
         `log_end_offset` is the end of the written data. `counted_end` caps the high watermark: it
@@ -421,7 +432,7 @@ class PartitionMachine:
         requests may then complete."""
         self.low_watermark.saved = log_start_offset
         effects: list[Effect] = []
-        self._release_deletions(effects)
+        self._release_delete_records_waiters(effects)
         return effects
 
     # ---- followers
@@ -481,7 +492,7 @@ class PartitionMachine:
         effects: list[Effect] = []
         if follower is not None and follower.broker_epoch is not None:
             follower.log_start_offset = log_start_offset
-            self._release_deletions(effects)
+            self._release_delete_records_waiters(effects)
         return effects
 
     def on_full_follower(self, replica: int, log_start_offset: int) -> Sequence[Effect]:
@@ -491,7 +502,7 @@ class PartitionMachine:
         follower.log_start_offset = log_start_offset
         follower.silent = False
         effects: list[Effect] = []
-        self._release_deletions(effects)
+        self._release_delete_records_waiters(effects)
         return effects
 
     def on_caught_up(self, replica: int) -> None:
@@ -523,7 +534,7 @@ class PartitionMachine:
         elif (follower := self.followers.get(replica)) is not None:
             follower.disk = delay
 
-    def on_silent(self, replicas: frozenset[int]) -> None:
+    def on_silent_followers(self, replicas: frozenset[int]) -> None:
         """Mark `replicas` as unresponsive, so that `on_tick` proposes an ISR without them.
 
         Subscribed followers are skipped. The caller has closed each unresponsive follower's main
@@ -671,7 +682,7 @@ class PartitionMachine:
         if waiters := (*self._write_waiters.pop_all(), *self.low_watermark.pop_all()):
             effects.append(WaitersFailed(waiters, code))
 
-    def _release_deletions(self, effects: list[Effect]) -> None:
+    def _release_delete_records_waiters(self, effects: list[Effect]) -> None:
         if released := self.low_watermark.release(self.followers, self._brokers):
             effects.append(WaitersReleased(released))
 

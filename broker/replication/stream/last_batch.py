@@ -31,7 +31,11 @@ def last_batch_of(log: Log) -> LastBatch | None:
     # This is the last batch, so no size limit is needed. Without one, the read does not have to
     # look up where the batch ends.
     header = _header_at(log, log.log_end_offset - 1, max_bytes=sys.maxsize)
-    return _to_last_batch(header) if header is not None and _is_original(header) else None
+    return (
+        _to_last_batch(header)
+        if header is not None and _is_untouched_by_compaction(header)
+        else None
+    )
 
 
 def has_other_batch(log: Log, subscribe: Subscribe) -> bool:
@@ -46,7 +50,7 @@ def has_other_batch(log: Log, subscribe: Subscribe) -> bool:
     )
     if follower_batch is None or header is None or not header.record_count:
         return False
-    if _is_original(header):
+    if _is_untouched_by_compaction(header):
         return _to_last_batch(header) != follower_batch
     # Compaction changes the CRC of a batch, but neither its offsets nor its leader epoch.
     return _to_last_batch(header)._replace(crc=follower_batch.crc) != follower_batch
@@ -62,7 +66,7 @@ def _header_at(log: Log, offset: int, *, max_bytes: int) -> BatchHeader | None:
     return header if header is not None and header.base_offset <= offset else None
 
 
-def _is_original(header: BatchHeader) -> bool:
+def _is_untouched_by_compaction(header: BatchHeader) -> bool:
     has_all_records = header.record_count == header.last_offset_delta + 1
     return has_all_records and header.delete_horizon_ms is None
 

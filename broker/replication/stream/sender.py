@@ -15,7 +15,7 @@ from broker.replication.stream.transport import ReplicaStream
 
 NextMessage: TypeAlias = Callable[[], Sequence[Buffer] | None]
 
-_EARLY_MS = 2
+_TIMER_TOLERANCE_MS = 2
 """A timer of uvloop may fire this early."""
 
 
@@ -87,7 +87,9 @@ async def run_ticks(tick: Callable[[], int], period_ms: int) -> None:
     timer: asyncio.TimerHandle
 
     def plan(period_ms: int) -> asyncio.TimerHandle:
-        delay_ms = period_ms - (loop.time() * 1000 + _EARLY_MS) % period_ms + _EARLY_MS
+        delay_ms = (
+            period_ms - (loop.time() * 1000 + _TIMER_TOLERANCE_MS) % period_ms + _TIMER_TOLERANCE_MS
+        )
         return loop.call_later(delay_ms / 1000, on_timer)
 
     def on_timer() -> None:

@@ -35,7 +35,7 @@ class Diverging:
     end_offset: int
 
 
-SET_ASIDE: Final = -1
+SET_ASIDE_LOG_EPOCH: Final = -1
 """As the `leader_epoch` of Diverging: the follower must keep its log in a renamed folder, and start
 an empty one. Release 0.4.0 reads it as "no epoch in common", and keeps the log if its high
 watermark shows a committed record."""

@@ -29,10 +29,10 @@ from broker.control.settings import ControlSettings
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.transactions.settings import TransactionSettings
 from broker.replication.settings import ReplicationSettings
-from broker.rpc.settings import NodeTlsSettings, OwnNode
+from broker.rpc.settings import LocalNode, NodeTlsSettings
 from broker.settings.addresses import AddressSettings
 from broker.settings.archive import ArchiveSettings
-from broker.settings.loading import with_values
+from broker.settings.loading import override_with_values
 from broker.settings.node import (
     IdentitySettings,
     MemorySettings,
@@ -84,7 +84,7 @@ class NodeSettings:
     process_log: ProcessLogSettings = section(ANY_ROLE)
     audit: AuditSettings = section(BROKER_ROLE)
     web: WebSettings = section(BROKER_ROLE, "http.listener")
-    of_listeners: Mapping[str, Mapping[str, Any]] = listener_values()
+    listener_overrides: Mapping[str, Mapping[str, Any]] = listener_values()
     given: frozenset[str] = explicit_setting_names()
     remarks: tuple[str, ...] = ()
     """Warnings about values that the node was given but does not use. `validate` returns them."""
@@ -108,9 +108,9 @@ class NodeSettings:
             factor if "default.replication.factor" in self.given else -1,
         )
 
-    def own_node(self) -> OwnNode:
+    def own_node(self) -> LocalNode:
         """Return the facts that this node's certificate for other nodes must match."""
-        return OwnNode(
+        return LocalNode(
             self.node_id,
             self.addresses.advertised_internal().host,
             is_broker=self.identity.is_broker,
@@ -126,10 +126,12 @@ class NodeSettings:
         listeners = []
         hosts = {listener.name: listener.address.host for listener in self.addresses.advertised()}
         for bound in self.addresses.client_listeners():
-            overrides = self.of_listeners.get(bound.name, {})
+            overrides = self.listener_overrides.get(bound.name, {})
             tls = self.client_tls
             if bound.uses_sasl:
                 tls = replace(tls, client_auth="none")
-            sasl, host = with_values(self.sasl, overrides), hosts.get(bound.name, "")
-            listeners.append(ClientListener(bound, with_values(tls, overrides), sasl, host))
+            sasl, host = override_with_values(self.sasl, overrides), hosts.get(bound.name, "")
+            listeners.append(
+                ClientListener(bound, override_with_values(tls, overrides), sasl, host)
+            )
         return listeners

@@ -238,7 +238,7 @@ def _validate_proxies(settings: NodeSettings) -> list[str]:
         "any address; name only the load balancers"
         for listener in settings.addresses.client_listeners()
         for network in settings.network.proxies.networks(
-            settings.of_listeners.get(listener.name, {})
+            settings.listener_overrides.get(listener.name, {})
         )
         if not network.prefixlen
     ]
@@ -283,7 +283,7 @@ def _validate_client_listeners(settings: NodeSettings) -> list[str]:
 
 
 def _check_listener_names(settings: NodeSettings, bound: Mapping[str, ListenerAddress]) -> None:
-    for name, values in settings.of_listeners.items():
+    for name, values in settings.listener_overrides.items():
         if name not in bound:
             setting = f"{LISTENER_PREFIX}{name.lower()}.{next(iter(values))}"
             raise ConfigError(
@@ -305,7 +305,7 @@ def _validate_client_listener(
             "one mechanism"
         )
     if bound.uses_sasl and "OAUTHBEARER" in listener.sasl.mechanisms:
-        proxies = settings.network.proxies.networks(settings.of_listeners.get(bound.name, {}))
+        proxies = settings.network.proxies.networks(settings.listener_overrides.get(bound.name, {}))
         warnings += check_oauth_settings(
             listener.sasl.oauth,
             bound.name,

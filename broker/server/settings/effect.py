@@ -44,7 +44,9 @@ def no_effect_warnings(settings: NodeSettings) -> list[str]:
     for name in sorted(settings.given):
         spec = specs[name]
         if spec.role and spec.role not in identity.process_roles:
-            is_expected = identity.shares_settings or (name in _FOLDER_SETTINGS <= settings.given)
+            is_expected = identity.is_shared_between_roles or (
+                name in _FOLDER_SETTINGS <= settings.given
+            )
             if not is_expected and by_name[name] not in (None, "", ()):
                 causes[f"only nodes with the role {spec.role} read this; set it there"].append(name)
         elif _lacks_prerequisite(spec, by_name[name], present):
@@ -53,7 +55,7 @@ def no_effect_warnings(settings: NodeSettings) -> list[str]:
         causes[cause].append(name)
     warnings = [f"{', '.join(names)}: no effect, since {cause}" for cause, names in causes.items()]
     size_settings = [name for name in _NEW_TOPIC_SETTINGS if name in settings.given]
-    if size_settings and not (identity.is_controller or identity.shares_settings):
+    if size_settings and not (identity.is_controller or identity.is_shared_between_roles):
         warnings.append(
             f"{', '.join(size_settings)}: on a broker, this applies only to topics that the broker "
             "creates by itself; for topics that clients create, set it on the controllers"
@@ -94,7 +96,7 @@ def _ineffective_listener_settings(
     specs = declared_settings(NodeSettings)
     for listener in listeners:
         present = {**by_name, **_listener_kinds([listener])}
-        for name, value in settings.of_listeners.get(listener.bound.name, {}).items():
+        for name, value in settings.listener_overrides.get(listener.bound.name, {}).items():
             if _lacks_prerequisite(specs[name], value, present):
                 own_name = f"{LISTENER_PREFIX}{listener.bound.name.lower()}.{name}"
                 yield own_name, _describe_missing_prerequisite(specs[name], present)

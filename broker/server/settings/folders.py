@@ -13,7 +13,7 @@ from broker.ports.addresses import has_placeholder
 from broker.server.settings import NodeSettings
 from broker.settings.node import IdentitySettings
 from ottla.core.errors import ConfigError
-from storage.names import STOP_MARK, parse_folder
+from storage.names import STOP_MARK_FILE, parse_folder
 
 _KAFKA_FILES = (
     ".kafka_cleanshutdown",
@@ -75,7 +75,7 @@ def refuse_kafka_data(setting: str, folder: str) -> None:
     def contains(*names: str) -> bool:
         return any(os.path.exists(os.path.join(folder, name)) for name in names)
 
-    if contains(*_KAFKA_FILES) and not contains(STOP_MARK, "voter.mark"):
+    if contains(*_KAFKA_FILES) and not contains(STOP_MARK_FILE, "voter.mark"):
         raise ConfigError(
             f"{setting}: '{folder}' contains data of Apache Kafka, which Ottla cannot use in "
             f"place; choose an empty folder, and copy the data with 'ottla restore --from-kafka "

@@ -14,7 +14,7 @@ from ottla.core.errors import ConfigError
 
 logger = logging.getLogger(__name__)
 
-Listener = Callable[[NodeSettings], None]
+SettingsCallback = Callable[[NodeSettings], None]
 
 
 class LiveSettings:
@@ -34,10 +34,10 @@ class LiveSettings:
         self._cache = cache
         self._run_time_values: Mapping[str, str] = {}
         self._resources = {(BROKER, ALL_BROKERS), (BROKER, str(base.node_id))}
-        self._listeners: list[Listener] = []
+        self._listeners: list[SettingsCallback] = []
         cache.subscribe(self._on_delta)
 
-    def subscribe(self, listener: Listener) -> None:
+    def subscribe(self, listener: SettingsCallback) -> None:
         """Call `listener` with the settings after every change of one of them."""
         self._listeners.append(listener)
 

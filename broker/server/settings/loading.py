@@ -62,7 +62,7 @@ def _given_texts(loaded: LoadedSettings[NodeSettings]) -> dict[str, str]:
     given = [(name, specs[name], by_name[name]) for name in loaded.sources if name in specs]
     given += [
         (listener_setting.name, listener_setting.spec, value)
-        for listener_setting, value in loaded.of_listeners.items()
+        for listener_setting, value in loaded.listener_overrides.items()
     ]
     return {name: text_of(value) or "" for name, spec, value in given if not spec.secret}
 

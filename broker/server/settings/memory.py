@@ -11,14 +11,14 @@ from typing import Final, NamedTuple
 
 from broker.server.settings import NodeSettings
 from broker.settings.declared import values
-from broker.settings.loading import LoadedSettings, with_values
+from broker.settings.loading import LoadedSettings, override_with_values
 from storage.process.memory import MIB, UNLIMITED, BufferKind, MemoryBudget
 
 LIMIT_SETTING: Final = "ottla.memory.limit.bytes"
 BROKER_BYTES_MIN: Final = 256 * MIB
 
 
-class _Buffer(NamedTuple):
+class _BufferSetting(NamedTuple):
     """The buffer that a setting bounds."""
 
     use: BufferKind
@@ -27,11 +27,11 @@ class _Buffer(NamedTuple):
 
 
 _BUFFER_SETTINGS: Final = {
-    "queued.max.request.bytes": _Buffer(BufferKind.REQUESTS),
-    "socket.request.max.bytes": _Buffer(BufferKind.REQUESTS),
-    "log.cleaner.dedupe.buffer.size": _Buffer(BufferKind.KEY_MAP),
-    "ottla.archive.cache.bytes": _Buffer(BufferKind.ARCHIVE_CACHE),
-    "ottla.producer.state.max.entries": _Buffer(BufferKind.PRODUCER_STATE, unit_bytes=600),
+    "queued.max.request.bytes": _BufferSetting(BufferKind.REQUESTS),
+    "socket.request.max.bytes": _BufferSetting(BufferKind.REQUESTS),
+    "log.cleaner.dedupe.buffer.size": _BufferSetting(BufferKind.KEY_MAP),
+    "ottla.archive.cache.bytes": _BufferSetting(BufferKind.ARCHIVE_CACHE),
+    "ottla.producer.state.max.entries": _BufferSetting(BufferKind.PRODUCER_STATE, unit_bytes=600),
 }
 
 
@@ -50,7 +50,7 @@ def fit_to_memory(
         return replace(loaded, settings=settings)
     budget, given = MemoryBudget(limit_bytes), values(settings)
     fitting = {
-        name: budget.count_for(buffer.use, buffer.unit_bytes)
+        name: budget.item_limit_for(buffer.use, buffer.unit_bytes)
         for name, buffer in _BUFFER_SETTINGS.items()
     }
     above = [name for name in fitting if given[name] > fitting[name]]
@@ -74,7 +74,7 @@ def fit_to_memory(
             f"this broker has {limit_bytes // MIB} MiB of memory, which suffices only for light "
             f"loads; allow it at least {BROKER_BYTES_MIN // MIB} MiB"
         )
-    settings = with_values(settings, lowered)
+    settings = override_with_values(settings, lowered)
     replication = settings.replication
     credit_bytes = budget.bytes_for(BufferKind.REPLICATION_CREDIT, replication.credit_bytes)
     replication = replace(

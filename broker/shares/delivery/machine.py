@@ -29,7 +29,7 @@ from typing import Final, NamedTuple, assert_never
 
 from broker.shares.delivery.acknowledgements import Acknowledgement, AcknowledgeType
 from broker.shares.delivery.rules import ShareGroupRules
-from broker.shares.delivery.runs import FINISHED_STATES, Run, Runs, Span, choose_spans
+from broker.shares.delivery.runs import FINISHED_STATES, OffsetRun, OffsetRuns, Span, choose_spans
 from broker.shares.state.interfaces import DeadLetterCause, DeliveryState, StateBatch
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -111,7 +111,7 @@ class ShareMachine:
         counts: RecordCounts,
     ) -> None:
         """Begin with `stored`, which must be sorted, disjoint and not below `start_offset`."""
-        self.runs = Runs(start_offset)
+        self.runs = OffsetRuns(start_offset)
         self.counts = counts
         self.has_changes = False
         """Whether anything has changed since the last `begin_write`."""
@@ -137,8 +137,8 @@ class ShareMachine:
             if (first := next(filter(_is_available, following), None)) is None:
                 self._may_redeliver = False
             elif rules.is_suspect(first.delivery_count):
-                suspects = min(records_max, first.suspect_run_size or first.size)
-                records_max = rules.suspects_max(first.delivery_count, suspects)
+                suspects = min(records_max, first.size_when_suspected_poison or first.size)
+                records_max = rules.poison_suspects_per_delivery_max(first.delivery_count, suspects)
                 return DeliveryPlan(
                     first.first_offset, first.first_offset, records_max, is_suspect=True
                 )
@@ -148,7 +148,7 @@ class ShareMachine:
         return DeliveryPlan(offset, offset, min(records_max, capacity)) if capacity > 0 else None
 
     def _plan_redelivery(
-        self, first: Run, following: Iterable[Run], records_max: int
+        self, first: OffsetRun, following: Iterable[OffsetRun], records_max: int
     ) -> DeliveryPlan:
         """Plan a delivery that begins with `first`, and continues with later available runs and new
         records.
@@ -187,7 +187,7 @@ class ShareMachine:
         runs = self.runs
         if offer.is_suspect:
             (run,) = runs.overlapping(offer.offset, offer.offset)
-            run.suspect_run_size = run.suspect_run_size or run.size
+            run.size_when_suspected_poison = run.size_when_suspected_poison or run.size
         acquired: list[AcquiredRange] = []
         for first_offset, last_offset, is_deliverable in choose_spans(
             batches,
@@ -220,7 +220,7 @@ class ShareMachine:
         limit = rules.in_flight_records_max
         return limit - self.in_flight if len(self.runs) < limit else 0
 
-    def _lock(self, run: Run, owner: Hashable, expires_ms: int) -> AcquiredRange:
+    def _lock(self, run: OffsetRun, owner: Hashable, expires_ms: int) -> AcquiredRange:
         run.state, run.owner, run.expires_ms = _ACQUIRED, owner, expires_ms
         run.delivery_count += 1
         self.counts.acquired += run.size
@@ -293,21 +293,21 @@ class ShareMachine:
                 self.counts.lock_timeouts += run.size
                 self._release(run, rules)
 
-    def _release(self, run: Run, rules: ShareGroupRules) -> None:
+    def _release(self, run: OffsetRun, rules: ShareGroupRules) -> None:
         if run.delivery_count < rules.delivery_count_limit:
             self._change_state(run, _AVAILABLE)
         else:
             self.counts.past_limit += run.size
             self._archive(run, DeadLetterCause.DELIVERY_LIMIT, rules)
 
-    def _archive(self, run: Run, cause: DeadLetterCause, rules: ShareGroupRules) -> None:
+    def _archive(self, run: OffsetRun, cause: DeadLetterCause, rules: ShareGroupRules) -> None:
         if rules.has_dead_letters:
             self._change_state(run, _ARCHIVING, cause)
         else:
             self._change_state(run, _ARCHIVED)
 
     def _change_state(
-        self, run: Run, state: DeliveryState, cause: DeadLetterCause | None = None
+        self, run: OffsetRun, state: DeliveryState, cause: DeadLetterCause | None = None
     ) -> None:
         run.state, run.owner, run.expires_ms, run.cause = state, None, 0, cause
         run.awaited_write = self._next_write
@@ -386,7 +386,7 @@ class ShareMachine:
         return found
 
 
-def _is_available(run: Run) -> bool:
+def _is_available(run: OffsetRun) -> bool:
     return run.state is _AVAILABLE and run.awaited_write is None
 
 

@@ -52,9 +52,9 @@ logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-IDLE_MS: Final = 60_000
+UNLOAD_AFTER_IDLE_MS: Final = 60_000
 """A share partition without work is unloaded after one to two such periods."""
-RESPONSES_PER_TURN: Final = 4
+RESPONSES_PER_LOOP_ITERATION: Final = 4
 DEAD_LETTER_WRITES_MAX: Final = 128
 """The most concurrent calls of `DeadLetters.write` for one share partition."""
 
@@ -130,7 +130,7 @@ class SharePartition:
         self._archiving: asyncio.Task[None] | None = None
         self._lock_timer: asyncio.TimerHandle | None = None
         self._lock_timer_ms = 0
-        self._idle_timer = self._loop.call_later(IDLE_MS / 1000, self._unload_if_idle)
+        self._idle_timer = self._loop.call_later(UNLOAD_AFTER_IDLE_MS / 1000, self._unload_if_idle)
         self._was_used = False
         self._is_scheduled = False
         self._is_cache_loaded = False
@@ -157,7 +157,7 @@ class SharePartition:
         """Lock records for `owner`, and deduct them from `budget`. Raises the errors of the log."""
         machine, rules = self.machine, self.rules
         offer = self._plan_delivery(budget.records, rules)
-        if machine is None or offer is None or (offer.is_suspect and not budget.is_untouched):
+        if machine is None or offer is None or (offer.is_suspect and not budget.is_response_empty):
             return None
         batches = self._read(read_batches, offer, budget, rules)
         if batches is None:
@@ -180,7 +180,7 @@ class SharePartition:
         if isinstance(records, MemorySlice):
             budget.size = min(budget.size, memory.budget.response_bytes_max)
         budget.size -= records.size
-        budget.is_untouched = False
+        budget.is_response_empty = False
         self.replica.traffic.bytes_out += records.size
         self.replica.traffic.records_out += count
         return Delivery(records, [*batches.split(acquired, budget.range_records)])
@@ -272,7 +272,7 @@ class SharePartition:
         for waiter in waiting if self.check_still_open() else ():
             if not self.check_still_open() or self._plan_delivery(1, self.rules) is None:
                 return
-            if len(waiting) - len(self.waiters) >= RESPONSES_PER_TURN:
+            if len(waiting) - len(self.waiters) >= RESPONSES_PER_LOOP_ITERATION:
                 self.wake()
                 return
             waiter.on_change(self)
@@ -385,7 +385,9 @@ class SharePartition:
             or any(subscriber.is_fetching for subscriber in self.subscribers)
         ):
             self._was_used = False
-            self._idle_timer = self._loop.call_later(IDLE_MS / 1000, self._unload_if_idle)
+            self._idle_timer = self._loop.call_later(
+                UNLOAD_AFTER_IDLE_MS / 1000, self._unload_if_idle
+            )
         else:
             self.close(ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER))
 

@@ -24,12 +24,12 @@ from broker.shares.delivery.sessions import (
 )
 from ottla.core.errors import ErrorCode, ProtocolError
 
-FETCH_GAP_MS: Final = 1_000
+RECONFIRM_AFTER_FETCH_GAP_MS: Final = 1_000
 """A member that did not fetch for this long may have left and joined its group."""
-CONFIRMED_MS_MAX: Final = 30_000
+CONFIRMATION_VALID_MS_MAX: Final = 30_000
 """How long the state counts as confirmed for a member that fetches without a pause."""
 CONFIRMATION_WAIT_MS_MAX: Final = 500
-"""How long a fetch that follows a pause of FETCH_GAP_MS waits until all its partitions are
+"""How long a fetch that follows a pause of RECONFIRM_AFTER_FETCH_GAP_MS waits until all its partitions are
 confirmed, within its `max_wait_ms`. Otherwise the response would have only the partition that is
 confirmed first.
 """
@@ -43,7 +43,7 @@ POLLED_PER_TURN: Final = 100
 If any has records, the fetch responds without checking the rest.
 """
 
-_ranks: Final = count()
+_arrival_order_counter: Final = count()
 
 
 class PendingFetch:
@@ -89,18 +89,18 @@ class PendingFetch:
 
     def start(self) -> None:
         session, access_version = self._session, (self._loaded.version, self._request.identity)
-        was_silent = self._began_ms - session.fetched_ms >= FETCH_GAP_MS
-        age_ms_max = FETCH_GAP_MS if was_silent else CONFIRMED_MS_MAX
+        was_silent = self._began_ms - session.fetched_ms >= RECONFIRM_AFTER_FETCH_GAP_MS
+        age_ms_max = RECONFIRM_AFTER_FETCH_GAP_MS if was_silent else CONFIRMATION_VALID_MS_MAX
         if was_silent:
             self._confirmation_wait_ms = min(CONFIRMATION_WAIT_MS_MAX, self._request.max_wait_ms)
         is_due = session.confirmed_ms <= self._began_ms - age_ms_max
         if is_due:
             # Also confirm the partitions that are only halfway to being due. Otherwise they would
             # become due one by one, and each would cause a pass over all partitions.
-            age_ms_max = min(age_ms_max, CONFIRMED_MS_MAX // 2)
+            age_ms_max = min(age_ms_max, CONFIRMATION_VALID_MS_MAX // 2)
         if is_all := is_due or access_version != session.access_version:
             session.access_version, session.confirmed_ms = access_version, self._began_ms
-        self.rank, session.add_to_fetch = next(_ranks), self._watch
+        self.rank, session.add_to_fetch = next(_arrival_order_counter), self._watch
         self._open_in_parts(
             iter(session.partitions_to_read(is_all=is_all)), self._began_ms - age_ms_max
         )
@@ -151,9 +151,9 @@ class PendingFetch:
             partition.waiters[self] = None
         left_ms = self._began_ms + self._request.max_wait_ms - self._loaded.clock.now_ms()
         if left_ms > 0:
-            self._timer = asyncio.get_running_loop().call_later(left_ms / 1000, self._on_time_out)
+            self._timer = asyncio.get_running_loop().call_later(left_ms / 1000, self._on_timeout)
         else:
-            self._on_time_out()
+            self._on_timeout()
 
     def on_change(self, partition: SharePartition) -> None:
         if self._unconfirmed:
@@ -197,13 +197,13 @@ class PendingFetch:
                     partition = entry.partition = None
                     self._fail(entry, error)
                 else:
-                    entry.awaited_round = partition.stored.request_round()
+                    entry.awaited_state_sync_round = partition.stored.request_round()
             elif partition.stored.confirmed_ms <= confirmed_ms_min:
                 next_round = partition.stored.request_round()
                 # Keep waiting for the earlier round, if there is one. If a slow member waited for a
                 # new round with each fetch, it would receive records only from partitions that its
                 # own acknowledgements had just confirmed.
-                entry.awaited_round = entry.awaited_round or next_round
+                entry.awaited_state_sync_round = entry.awaited_state_sync_round or next_round
             if partition is not None:
                 self._open_partitions[partition] = entry
             if not left:
@@ -218,7 +218,7 @@ class PendingFetch:
 
     def _is_confirmed(self, partition: SharePartition) -> bool:
         return partition.stored.confirmed_round >= (
-            self._open_partitions[partition].awaited_round or 1
+            self._open_partitions[partition].awaited_state_sync_round or 1
         )
 
     def _poll_in_parts(self, remaining: list[SharePartition], then: Callable[[], None]) -> None:
@@ -261,7 +261,7 @@ class PendingFetch:
             self._check_access(entry)
             if not self._is_confirmed(partition):
                 return
-            entry.awaited_round = None
+            entry.awaited_state_sync_round = None
             if partition.is_drained():
                 self._make_idle(partition, entry)
                 return
@@ -293,7 +293,7 @@ class PendingFetch:
             self._min_bytes = 1
             self._poll_each([*self._open_partitions])
 
-    def _on_time_out(self) -> None:
+    def _on_timeout(self) -> None:
         self._min_bytes = 1
         self._poll_in_parts([*self._open_partitions], self._end_or_wait_longer)
 
@@ -310,7 +310,7 @@ class PendingFetch:
         elif self._extra_wait_ms < EXTRA_WAIT_MS_MAX:
             delay_ms = min(self._extra_wait_ms + 2, 250)
             self._extra_wait_ms += delay_ms
-            self._timer = asyncio.get_running_loop().call_later(delay_ms / 1000, self._on_time_out)
+            self._timer = asyncio.get_running_loop().call_later(delay_ms / 1000, self._on_timeout)
         else:
             # Clients retry after this code. Java's consumer fails on COORDINATOR_NOT_AVAILABLE.
             error = ProtocolError(

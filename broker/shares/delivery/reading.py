@@ -32,12 +32,12 @@ if TYPE_CHECKING:
 
 BATCHES_MAX: Final = 1_000
 """The most batch headers that one response may read. Reading them takes about 2 ms."""
-CHECKED_BYTES_MAX: Final = 2 * 1024 * 1024
+DAMAGE_CHECK_BYTES_MAX: Final = 2 * 1024 * 1024
 """The most bytes of old batches that are checked for one response, because the check blocks the
 event loop. The batch that reaches this size is the last one in the response.
 """
 
-_LAST_OFFSET: Final = itemgetter(1)
+_get_last_offset: Final = itemgetter(1)
 
 
 @dataclass(slots=True)
@@ -56,8 +56,8 @@ class ResponseBudget:
     batch.
     """
     batches: int = BATCHES_MAX
-    checked_bytes: int = CHECKED_BYTES_MAX
-    is_untouched: bool = True
+    checked_bytes: int = DAMAGE_CHECK_BYTES_MAX
+    is_response_empty: bool = True
     """Whether the response is still empty. Its first batch may exceed `size` (KIP-74)."""
 
     @property
@@ -77,8 +77,8 @@ class Batches:
 
     def slice_containing(self, first_offset: int, last_offset: int) -> LogSlice:
         """Return the whole batches that contain these offsets (inclusive)."""
-        first = bisect_left(self.spans, first_offset, key=_LAST_OFFSET)
-        last = bisect_left(self.spans, last_offset, key=_LAST_OFFSET)
+        first = bisect_left(self.spans, first_offset, key=_get_last_offset)
+        last = bisect_left(self.spans, last_offset, key=_get_last_offset)
         start, end = self.positions[first], self.positions[last + 1]
         part = self.source.part(start, end - start, self.spans[first][0], self.spans[last][1] + 1)
         return part if self.check is None else CheckedSlice(part, self.check.began_ms)
@@ -93,7 +93,7 @@ class Batches:
             begin = first_offset
             while 0 < range_records <= last_offset - begin:
                 end = self.spans[
-                    bisect_left(self.spans, begin + range_records - 1, key=_LAST_OFFSET)
+                    bisect_left(self.spans, begin + range_records - 1, key=_get_last_offset)
                 ][1]
                 if end >= last_offset:
                     break
@@ -134,7 +134,7 @@ def read_batches(
         offer.offset,
         budget.size,
         committed_only=rules.committed_only,
-        at_least_one=budget.is_untouched,
+        at_least_one=budget.is_response_empty,
     )
     if source is None:
         return None
@@ -186,7 +186,7 @@ def _mark_aborted(replica: Partition, spans: list[Span], candidates: list[tuple[
     for index, producer_id in candidates:
         base_offset, last_offset, _ = spans[index]
         ranges = by_producer[producer_id]
-        found = bisect_left(ranges, base_offset, key=_LAST_OFFSET)
+        found = bisect_left(ranges, base_offset, key=_get_last_offset)
         if found < len(ranges) and ranges[found][0] <= last_offset:
             spans[index] = (base_offset, last_offset, False)
 

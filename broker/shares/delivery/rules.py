@@ -31,9 +31,9 @@ class ShareGroupRules:
 
     def is_suspect(self, delivery_count: int) -> bool:
         """Whether a record has failed so often that it is delivered apart from other records."""
-        return delivery_count >= self._suspect_count
+        return delivery_count >= self._poison_delivery_count_threshold
 
-    def suspects_max(self, delivery_count: int, records: int) -> int:
+    def poison_suspects_per_delivery_max(self, delivery_count: int, records: int) -> int:
         """Return how many suspects one delivery may contain, if `records` became suspect together.
 
         The number halves with each failure, and the last attempt has a single record. A record that
@@ -42,10 +42,10 @@ class ShareGroupRules:
         """
         if delivery_count >= self.delivery_count_limit - 1:
             return 1
-        return max(1, records >> (delivery_count - self._suspect_count + 1))
+        return max(1, records >> (delivery_count - self._poison_delivery_count_threshold + 1))
 
     @property
-    def _suspect_count(self) -> int:
+    def _poison_delivery_count_threshold(self) -> int:
         return max(2, (self.delivery_count_limit + 1) // 2)
 
 

@@ -17,8 +17,8 @@ from broker.shares.state.interfaces import DeadLetterCause, DeliveryState
 
 FINISHED_STATES: Final = frozenset({DeliveryState.ACKNOWLEDGED, DeliveryState.ARCHIVED})
 
-_FIRST_OFFSET: Final = attrgetter("first_offset")
-_LAST_OFFSET: Final = attrgetter("last_offset")
+_get_first_offset: Final = attrgetter("first_offset")
+_get_last_offset: Final = attrgetter("last_offset")
 OVERSHOOT_RECORDS_MAX: Final = 10_000
 """How far a delivery may exceed its limits to end with a whole batch. It is the largest batch that
 librdkafka produces by default."""
@@ -27,7 +27,7 @@ Span: TypeAlias = tuple[int, int, bool]
 
 
 @dataclass(slots=True)
-class Run:
+class OffsetRun:
     """Consecutive offsets that are in the same state. Both offsets are inclusive."""
 
     first_offset: int
@@ -41,7 +41,7 @@ class Run:
     """The number of the first write that contains this state. None once the state is stored."""
     cause: DeadLetterCause | None = None
     """Why the records are given up. It is None unless the state is ARCHIVING."""
-    suspect_run_size: int = 0
+    size_when_suspected_poison: int = 0
     """The run's size when repeated failures first caused it to be delivered separately, or 0.
 
     It is not stored.
@@ -51,7 +51,7 @@ class Run:
     def size(self) -> int:
         return self.last_offset - self.first_offset + 1
 
-    def has_same_state(self, other: Run) -> bool:
+    def has_same_state(self, other: OffsetRun) -> bool:
         return (
             self.state is other.state
             and self.delivery_count == other.delivery_count
@@ -62,34 +62,34 @@ class Run:
         )
 
 
-class Runs:
+class OffsetRuns:
     """Runs that cover [`start_offset`, `end_offset`) in order, without holes or overlaps."""
 
     __slots__ = ("_runs", "end_offset", "start_offset")
 
     def __init__(self, start_offset: int) -> None:
-        self._runs: list[Run] = []
+        self._runs: list[OffsetRun] = []
         self.start_offset = self.end_offset = start_offset
 
-    def __iter__(self) -> Iterator[Run]:
+    def __iter__(self) -> Iterator[OffsetRun]:
         return iter(self._runs)
 
     def __len__(self) -> int:
         return len(self._runs)
 
-    def extend_to(self, last_offset: int) -> Run:
+    def extend_to(self, last_offset: int) -> OffsetRun:
         """Append and return a run of available offsets that were never delivered."""
-        run = Run(self.end_offset, last_offset)
+        run = OffsetRun(self.end_offset, last_offset)
         self._runs.append(run)
         self.end_offset = last_offset + 1
         return run
 
-    def overlapping(self, first_offset: int, last_offset: int) -> list[Run]:
+    def overlapping(self, first_offset: int, last_offset: int) -> list[OffsetRun]:
         runs = self._runs
-        begin = bisect_left(runs, first_offset, key=_LAST_OFFSET)
-        return runs[begin : bisect_right(runs, last_offset, begin, key=_FIRST_OFFSET)]
+        begin = bisect_left(runs, first_offset, key=_get_last_offset)
+        return runs[begin : bisect_right(runs, last_offset, begin, key=_get_first_offset)]
 
-    def split_range(self, first_offset: int, last_offset: int) -> list[Run]:
+    def split_range(self, first_offset: int, last_offset: int) -> list[OffsetRun]:
         """Split the runs at both ends of a range, and return those inside it."""
         begin = self._split(first_offset)
         return self._runs[begin : self._split(last_offset + 1)]
@@ -112,11 +112,11 @@ class Runs:
     def _split(self, offset: int) -> int:
         """Make `offset` a boundary. Return the position of the first run at or above it."""
         runs = self._runs
-        position = bisect_left(runs, offset, key=_LAST_OFFSET)
+        position = bisect_left(runs, offset, key=_get_last_offset)
         if position == len(runs) or runs[position].first_offset >= offset:
             return position
         run = runs[position]
-        upper = Run(
+        upper = OffsetRun(
             offset,
             run.last_offset,
             run.state,
@@ -125,7 +125,7 @@ class Runs:
             run.expires_ms,
             run.awaited_write,
             run.cause,
-            run.suspect_run_size,
+            run.size_when_suspected_poison,
         )
         run.last_offset = offset - 1
         runs.insert(position + 1, upper)

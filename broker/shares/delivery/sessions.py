@@ -24,7 +24,7 @@ from storage.process.memory import BufferKind, budget
 
 OPENING_EPOCH: Final = 0
 CLOSING_EPOCH: Final = -1
-_PARTITION_BYTES: Final = 400
+_MEMORY_BYTES_PER_PARTITION: Final = 400
 _EPOCH_MAX: Final = 2**31 - 1
 
 SESSION_PARTITIONS_MAX: Final = 10_000
@@ -57,7 +57,7 @@ class SessionPartition:
     rank: int
     """The place in the session's order. A partition with a lower rank is served first."""
     partition: SharePartition | None = None
-    awaited_round: int | None = None
+    awaited_state_sync_round: int | None = None
     """The round of the stored state that must succeed before the member receives records."""
     must_report: bool = True
     """Whether the next response names the partition even without records: it is new, or failed."""
@@ -135,7 +135,9 @@ class ShareSessions:
         self._by_connection: dict[str, dict[Member, ShareSession]] = {}
         self._holders: fair_share.ItemsByOwner[Member] = fair_share.ItemsByOwner()
         self._partitions = fair_share.FairShareBudget(
-            budget.count_for(BufferKind.SESSIONS, _PARTITION_BYTES, ALL_PARTITIONS_MAX)
+            budget.item_limit_for(
+                BufferKind.SESSIONS, _MEMORY_BYTES_PER_PARTITION, ALL_PARTITIONS_MAX
+            )
         )
 
     def __len__(self) -> int:

@@ -31,7 +31,7 @@ def assign(
 ) -> dict[str, TopicPartitions]:
     """Return the partitions of each member. `topics` maps names to (id, number of partitions)."""
     assigned: dict[str, list[_Partition]] = {member_id: [] for member_id in subscriptions}
-    for member_ids, partitions in _pools(subscriptions, topics).items():
+    for member_ids, partitions in _partitions_by_subscriber_set(subscriptions, topics).items():
         in_pool = frozenset(partitions)
         by_load = sorted(member_ids, key=lambda member_id: len(assigned[member_id]))
         former = {m: _sorted_partitions(previous.get(m, NO_PARTITIONS) & in_pool) for m in by_load}
@@ -45,7 +45,7 @@ def _sorted_partitions(partitions: TopicPartitions) -> list[_Partition]:
     return [(topic_id, i) for topic_id, indexes in by_topic(paced(partitions)) for i in indexes]
 
 
-def _pools(
+def _partitions_by_subscriber_set(
     subscriptions: Mapping[str, tuple[str, ...]], topics: Mapping[str, tuple[Uuid, int]]
 ) -> dict[tuple[str, ...], list[_Partition]]:
     """Return the partitions for each set of subscribers. The smallest sets come first."""

@@ -18,8 +18,8 @@ from zlib import crc32
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.group import (
     JOIN_EPOCH,
-    pause_before_change,
     pregroup_by_topic,
+    yield_before_join_or_leave,
 )
 from broker.coordinators.groups.modern.records import (
     NO_PARTITIONS,
@@ -37,7 +37,7 @@ from broker.shares.groups.state_plans import CHECK_INTERVAL_MS, with_planned_top
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 
-WAITING_INTERVAL_MS: Final = 100
+FAST_HEARTBEAT_INTERVAL_MS_MIN: Final = 100
 SUBSCRIPTIONS_MAX: Final = 100_000
 """The most pairs of a member and a subscribed topic in one group. It bounds the assignor's work."""
 
@@ -60,7 +60,7 @@ def decide_heartbeat(
     members: Mapping[str, StoredMember] = group.members
     is_changed = before is None or before.topics != member.topics
     if is_changed:
-        pause_before_change()
+        yield_before_join_or_leave()
         members = {**members, member_id: member}
         _check_subscription(group, member, members, view, settings)
 
@@ -97,7 +97,7 @@ def decide_heartbeat(
     )
     interval_ms = _heartbeat_interval_ms(group, now_ms, settings)
     if group_epoch > target_epoch:
-        interval_ms = min(interval_ms, max(wait_ms, WAITING_INTERVAL_MS))
+        interval_ms = min(interval_ms, max(wait_ms, FAST_HEARTBEAT_INTERVAL_MS_MIN))
     return ShareHeartbeatResult(
         member_id,
         target_epoch,
@@ -109,7 +109,7 @@ def decide_heartbeat(
 
 def remove_members(group: ShareGroup, member_ids: Iterable[str], turn: Turn[Record]) -> None:
     """Remove members. The next heartbeat of any other member computes a new target."""
-    pause_before_change()
+    yield_before_join_or_leave()
     turn.records += [group.next_epoch_record(), *group.member_tombstones(member_ids)]
 
 
@@ -203,4 +203,6 @@ def _heartbeat_interval_ms(group: ShareGroup, now_ms: int, settings: GroupSettin
     if group.waiting_since_ms is None:
         return usual_ms
     waited_ms = now_ms - group.waiting_since_ms
-    return min(usual_ms, max(WAITING_INTERVAL_MS, waited_ms // 4, 2 * len(group.members)))
+    return min(
+        usual_ms, max(FAST_HEARTBEAT_INTERVAL_MS_MIN, waited_ms // 4, 2 * len(group.members))
+    )

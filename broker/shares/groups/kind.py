@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 from broker.coordinators.groups.kind import Decide, GroupKind, KindRequest, RecordFormat
 from broker.coordinators.groups.modern.group import LEAVE_EPOCH
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from broker.shares.groups import records, state_plans
 from broker.shares.groups.group import ShareGroup, ShareGroupState
 from broker.shares.groups.heartbeat import decide_heartbeat, remove_members
@@ -80,7 +80,9 @@ class ShareKind(GroupKind[ShareGroup]):
 
     # ---- members
 
-    def _heartbeat(self, request: ShareHeartbeat, ticket: Ticket, turn: Turn[Record]) -> None:
+    def _heartbeat(
+        self, request: ShareHeartbeat, ticket: RequestTicket, turn: Turn[Record]
+    ) -> None:
         group = self._group(request.group_id, may_be_new=True)
         if request.member_epoch == LEAVE_EPOCH:
             if request.member_id not in group.members:
@@ -93,7 +95,9 @@ class ShareKind(GroupKind[ShareGroup]):
         turn.respond(ticket, decide_heartbeat(group, request, view, turn, settings))
         self._context.groups[group.group_id] = group  # the group may be new
 
-    def _describe(self, request: DescribeShareGroup, ticket: Ticket, turn: Turn[Record]) -> None:
+    def _describe(
+        self, request: DescribeShareGroup, ticket: RequestTicket, turn: Turn[Record]
+    ) -> None:
         group = self._group(request.group_id)
         description = ShareGroupDescription(
             group.state.value,
@@ -106,26 +110,30 @@ class ShareKind(GroupKind[ShareGroup]):
 
     # ---- the states of share partitions
 
-    def _list_topics(self, request: ListTopics, ticket: Ticket, turn: Turn[Record]) -> None:
+    def _list_topics(self, request: ListTopics, ticket: RequestTicket, turn: Turn[Record]) -> None:
         group = self._context.groups.get(request.group_id)
         turn.respond(ticket, group.topics if isinstance(group, ShareGroup) else {})
 
-    def _plan_work(self, request: PlanStateWork, ticket: Ticket, turn: Turn[Record]) -> None:
+    def _plan_work(self, request: PlanStateWork, ticket: RequestTicket, turn: Turn[Record]) -> None:
         group, view = self._group(request.group_id), self._context.topics()
         turn.respond(ticket, state_plans.plan_work(group, view, turn, self._settings))
 
-    def _plan_reset(self, request: PlanReset, ticket: Ticket, turn: Turn[Record]) -> None:
+    def _plan_reset(self, request: PlanReset, ticket: RequestTicket, turn: Turn[Record]) -> None:
         group, view = self._group(request.group_id, may_be_new=True), self._context.topics()
         group.check_deletable()
         work = state_plans.plan_reset(group, request.topics, view, turn, self._settings)
         turn.respond(ticket, work)
 
-    def _plan_deletion(self, request: PlanDeletion, ticket: Ticket, turn: Turn[Record]) -> None:
+    def _plan_deletion(
+        self, request: PlanDeletion, ticket: RequestTicket, turn: Turn[Record]
+    ) -> None:
         group = self._group(request.group_id)
         group.check_deletable()
         topic_ids = group.topics if request.topic_ids is None else request.topic_ids
         turn.respond(ticket, state_plans.plan_deletion(group, topic_ids, turn))
 
-    def _finish_work(self, request: FinishStateWork, ticket: Ticket, turn: Turn[Record]) -> None:
+    def _finish_work(
+        self, request: FinishStateWork, ticket: RequestTicket, turn: Turn[Record]
+    ) -> None:
         state_plans.finish_work(self._group(request.group_id), request.work, turn)
         turn.respond(ticket, None)

@@ -43,7 +43,7 @@ CALLS_MAX: Final = 100
 """The most calls to the share coordinator that one request or job has in flight."""
 
 
-class Jobs:
+class GroupJobs:
     """Runs at most one job for each share group, so that the calls of two jobs never interleave."""
 
     def __init__(self) -> None:
@@ -112,7 +112,7 @@ class ShareGroups:
     def __init__(self, groups: Groups, states: ShareStates) -> None:
         self._groups = groups
         self._states = states
-        self.jobs = Jobs()
+        self.jobs = GroupJobs()
         self._closed_to_joins: set[str] = set()
         """The groups whose states a tool is changing.
 

@@ -18,7 +18,10 @@ from dataclasses import replace
 from typing import Final
 
 from broker.coordinators.groups.kind import TopicsView
-from broker.coordinators.groups.modern.records import PARTITION_BYTES, TOPIC_BYTES
+from broker.coordinators.groups.modern.records import (
+    RECORD_BYTES_PER_PARTITION,
+    RECORD_BYTES_PER_TOPIC,
+)
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Turn
@@ -108,9 +111,9 @@ def with_planned_topics(
         if is_reset or topic.initialized_count == topic.planned_count:
             topics[topic_id] = replace(topic, planned_count=max(count, topic.planned_count))
     count = sum(topic.planned_count for topic in topics.values())
-    names_bytes = sum(TOPIC_BYTES + len(topic.name) for topic in topics.values())
+    names_bytes = sum(RECORD_BYTES_PER_TOPIC + len(topic.name) for topic in topics.values())
     # A topic may be in two lists of the record. Half of a record is reserved for its key.
-    if count * PARTITION_BYTES + 2 * names_bytes > settings.record_bytes_max // 2:
+    if count * RECORD_BYTES_PER_PARTITION + 2 * names_bytes > settings.record_bytes_max // 2:
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,
             f"{count} partitions in {len(topics)} topics are too many for one share group; "

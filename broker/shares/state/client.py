@@ -17,8 +17,8 @@ from broker.shares.state.interfaces import state_partition
 from broker.shares.state.operations import (
     OPERATIONS_MAX,
     Operation,
+    OperationSubmitter,
     Outcome,
-    Submitter,
     complete_future,
 )
 from ottla.core.backoff import Backoff
@@ -33,7 +33,7 @@ logger = logging.getLogger(__name__)
 
 RETRY_MS_MAX: Final = 15_000
 """How long an operation is retried: longer than a failover, shorter than a client's timeout."""
-NETWORK_MS_MAX: Final = 1_000
+NETWORK_TIMEOUT_MARGIN_MS: Final = 1_000
 """How much longer than the coordinator's own timeout a call may take."""
 QUEUED_MAX: Final = 20_000
 """The most operations in one queue. Further operations fail at once."""
@@ -56,7 +56,7 @@ class _QueuedOperation(NamedTuple):
     deadline_ms: int
 
 
-class ShareStateClient(Submitter):
+class ShareStateClient(OperationSubmitter):
     """Sends each operation to the share coordinator of its key.
 
     Each partition of __share_group_state has a queue with at most one request in flight. If the
@@ -190,7 +190,7 @@ class ShareStateClient(Submitter):
         if leader_id == self._node_id:
             return await self._local.execute(index, operations)
         request = wire.encode_request(index, operations, topic.partitions[index].leader_epoch)
-        timeout_ms = self._local.settings.write_timeout_ms + NETWORK_MS_MAX
+        timeout_ms = self._local.settings.write_timeout_ms + NETWORK_TIMEOUT_MARGIN_MS
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 response = await self._transport.call(leader_id, request)

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, assert_never
 
-from broker.coordinators.runtime.machine import DecisionTime, Ticket, Turn
+from broker.coordinators.runtime.machine import DecisionTime, RequestTicket, Turn
 from broker.shares.state import records
 from broker.shares.state.interfaces import ShareKey, ShareState, StateBatch
 from broker.shares.state.merging import merge
@@ -22,8 +22,8 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import no_pauses, paced
 
 REWRITE_COST_MAX: Final = 1_000
-"""The work limit for one call of `rewrite`. Each state batch costs 1, and each key `_KEY_COST`."""
-_KEY_COST: Final = 10
+"""The work limit for one call of `rewrite`. Each state batch costs 1, and each key `_REWRITE_COST_PER_KEY`."""
+_REWRITE_COST_PER_KEY: Final = 10
 _READ_KINDS: Final = (OperationKind.READ, OperationKind.READ_SUMMARY)
 
 
@@ -87,7 +87,7 @@ class ShareStateMachine:
         cost = 0
         while keys and cost < REWRITE_COST_MAX:
             key = keys.pop()
-            cost += _KEY_COST
+            cost += _REWRITE_COST_PER_KEY
             if (state := self.states.get(key)) is None:
                 continue
             if self._exists(key):
@@ -154,7 +154,7 @@ class ShareStateMachine:
     def loaded(self, moment: DecisionTime) -> None:
         """Do nothing, because there are no deadlines to start."""
 
-    def abandon(self, ticket: Ticket, turn: Turn[Record]) -> None:
+    def abandon(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Do nothing, because no request waits for a later decision."""
 
     def next_deadline(self) -> int | None:

@@ -18,8 +18,8 @@ from typing import Final
 
 from broker.shares.state.interfaces import DeliveryState, ShareState, StateBatch
 
-_FIRST_OFFSET: Final = itemgetter(0)
-_LAST_OFFSET: Final = itemgetter(1)
+_get_first_offset: Final = itemgetter(0)
+_get_last_offset: Final = itemgetter(1)
 
 
 def merge(state: ShareState, start_offset: int | None, written: Iterable[StateBatch]) -> ShareState:
@@ -27,7 +27,7 @@ def merge(state: ShareState, start_offset: int | None, written: Iterable[StateBa
     if start_offset is None or start_offset < (state.start_offset or 0):
         start_offset = state.start_offset
     lowest_offset = start_offset or 0
-    batches = list(state.batches[bisect_left(state.batches, lowest_offset, key=_LAST_OFFSET) :])
+    batches = list(state.batches[bisect_left(state.batches, lowest_offset, key=_get_last_offset) :])
     for batch in written:
         if batch.last_offset < lowest_offset:
             continue
@@ -35,7 +35,7 @@ def merge(state: ShareState, start_offset: int | None, written: Iterable[StateBa
             _append(batches, *batch)
         else:
             _insert(batches, batch)
-    del batches[: bisect_left(batches, lowest_offset, key=_LAST_OFFSET)]
+    del batches[: bisect_left(batches, lowest_offset, key=_get_last_offset)]
     if batches and batches[0].first_offset < lowest_offset:
         batches[0] = batches[0]._replace(first_offset=lowest_offset)
     return ShareState(state.state_epoch, start_offset, tuple(batches), state.leader_epoch)
@@ -44,8 +44,8 @@ def merge(state: ShareState, start_offset: int | None, written: Iterable[StateBa
 def _insert(batches: list[StateBatch], new: StateBatch) -> None:
     """Replace the batches that `new` overlaps or touches."""
     first, last, state, count = new
-    begin = bisect_left(batches, first - 1, key=_LAST_OFFSET)
-    end = bisect_right(batches, last + 1, begin, key=_FIRST_OFFSET)
+    begin = bisect_left(batches, first - 1, key=_get_last_offset)
+    end = bisect_right(batches, last + 1, begin, key=_get_first_offset)
     parts: list[StateBatch] = []
     for old_first, old_last, old_state, old_count in batches[begin:end]:
         _append(parts, old_first, first - 1, old_state, old_count)

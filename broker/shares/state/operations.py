@@ -60,7 +60,7 @@ class Operation(NamedTuple):
 Outcome: TypeAlias = ShareState | ProtocolError | None
 
 
-class Submitter(ABC):
+class OperationSubmitter(ABC):
     """Implements `ShareStates` with one method."""
 
     @abstractmethod

@@ -13,7 +13,7 @@ from broker.replication.leader.record_deletion import delete_before
 from ottla.core.errors import ProtocolError
 
 if TYPE_CHECKING:
-    from broker.coordinators.runtime.machine import Ticket, Turn
+    from broker.coordinators.runtime.machine import RequestTicket, Turn
     from broker.coordinators.runtime.runtime import CoordinatorRuntime
     from broker.replication.partition import Partition
     from broker.shares.state.interfaces import ShareKey
@@ -45,7 +45,7 @@ async def prune(
     end_offset = partition.log_end_offset
     keys: list[ShareKey]
 
-    def rewrite(machine: ShareStateMachine, ticket: Ticket, turn: Turn[Record]) -> None:
+    def rewrite(machine: ShareStateMachine, ticket: RequestTicket, turn: Turn[Record]) -> None:
         machine.rewrite(keys, turn)
         turn.respond(ticket, None)
 

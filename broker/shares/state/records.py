@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple, TypeAlias
 
-from broker.coordinators.runtime.machine import VERSION, read_version
+from broker.coordinators.runtime.machine import VERSION_STRUCT, read_version
 from broker.shares.state.interfaces import DeliveryState, ShareKey, ShareState, StateBatch
 from ottla.core.errors import DecodeError
 from ottla.protocol.messages.share_snapshot_key import ShareSnapshotKey
@@ -55,7 +55,7 @@ Record: TypeAlias = Snapshot | Update | Tombstone
 def encode(record: Record) -> tuple[bytes, bytes | None]:
     """Return key and value."""
     if isinstance(record, Update):
-        key = VERSION.pack(_UPDATE) + ShareUpdateKey(*record.key).encode(_UPDATE)
+        key = VERSION_STRUCT.pack(_UPDATE) + ShareUpdateKey(*record.key).encode(_UPDATE)
         update = ShareUpdateValue(
             snapshot_epoch=record.snapshot_epoch,
             leader_epoch=_none_to_minus_one(record.leader_epoch),
@@ -63,8 +63,8 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
             delivery_complete_count=_clamp_to_int32(record.delivery_complete_count),
             state_batches=[UpdateBatch(*batch) for batch in record.batches],
         )
-        return key, VERSION.pack(_VALUE_VERSION) + update.encode(_VALUE_VERSION)
-    key = VERSION.pack(_SNAPSHOT) + ShareSnapshotKey(*record.key).encode(_SNAPSHOT)
+        return key, VERSION_STRUCT.pack(_VALUE_VERSION) + update.encode(_VALUE_VERSION)
+    key = VERSION_STRUCT.pack(_SNAPSHOT) + ShareSnapshotKey(*record.key).encode(_SNAPSHOT)
     if isinstance(record, Tombstone):
         return key, None
     state = record.state
@@ -78,7 +78,7 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
         write_timestamp=record.timestamp_ms,
         state_batches=[SnapshotBatch(*batch) for batch in state.batches],
     )
-    return key, VERSION.pack(_VALUE_VERSION) + snapshot.encode(_VALUE_VERSION)
+    return key, VERSION_STRUCT.pack(_VALUE_VERSION) + snapshot.encode(_VALUE_VERSION)
 
 
 def decode(key: bytes, value: bytes | None) -> Record | None:
@@ -90,12 +90,14 @@ def decode(key: bytes, value: bytes | None) -> Record | None:
     kind = read_version(key)
     if kind not in (_SNAPSHOT, _UPDATE):
         return None
-    fields = ShareSnapshotKey.decode(key, _SNAPSHOT, VERSION.size)  # both keys have this layout
+    fields = ShareSnapshotKey.decode(
+        key, _SNAPSHOT, VERSION_STRUCT.size
+    )  # both keys have this layout
     share_key = ShareKey(fields.group_id, fields.topic_id, fields.partition)
     if value is None:
         return Tombstone(share_key) if kind == _SNAPSHOT else None
     if kind == _UPDATE:
-        update = ShareUpdateValue.decode(value, read_version(value), VERSION.size)
+        update = ShareUpdateValue.decode(value, read_version(value), VERSION_STRUCT.size)
         return Update(
             share_key,
             update.snapshot_epoch,
@@ -104,7 +106,7 @@ def decode(key: bytes, value: bytes | None) -> Record | None:
             update.delivery_complete_count,
             _decode_batches(update.state_batches),
         )
-    snapshot = ShareSnapshotValue.decode(value, read_version(value), VERSION.size)
+    snapshot = ShareSnapshotValue.decode(value, read_version(value), VERSION_STRUCT.size)
     state = ShareState(
         snapshot.state_epoch,
         _negative_to_none(snapshot.start_offset),

@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl, unquote
 
 import msgspec
 
-from broker.http.routes import OPENAPI
+from broker.http.routes import OPENAPI_PATH
 from broker.http.site.messages import Settings
 from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_of
 from broker.web.api import consuming, groups, openapi, polling, producing, topics
@@ -29,7 +29,7 @@ READERS_MAX: Final = 128
 """The most requests of one user that read records at once. Each keeps a batch in memory, and a
 response from each broker.
 """
-READER_BYTES: Final = 4 * 1024 * 1024
+MEMORY_PER_READER_BYTES: Final = 4 * 1024 * 1024
 """The memory that is budgeted for each request that reads records."""
 CLIENT_ID: Final = "ottla-http"
 OPERATIONS: Final = (
@@ -53,9 +53,9 @@ class Api:
         self._settings = settings
         self._writer = writer
         self._schemas = Schemas(settings.schemas_topic)
-        self._users = UserRequestPool(CLIENT_ID)
-        readers_that_fit = settings.readers_bytes_max // READER_BYTES
-        self._readers = ConcurrencyLimit(min(READERS_MAX, readers_that_fit), "readers")
+        self._user_pool = UserRequestPool(CLIENT_ID)
+        readers_that_fit = settings.readers_bytes_max // MEMORY_PER_READER_BYTES
+        self._reader_limit = ConcurrencyLimit(min(READERS_MAX, readers_that_fit), "readers")
         by_path: dict[str, dict[str, Operation]] = {}
         for operation in OPERATIONS:
             by_path.setdefault(operation.path, {})[operation.method] = operation
@@ -63,14 +63,14 @@ class Api:
 
     def serve(self, exchange: Exchange) -> None:
         try:
-            if exchange.request.path == OPENAPI:
-                exchange.respond(self._document(exchange.request.method))
+            if exchange.request.path == OPENAPI_PATH:
+                exchange.respond(self._openapi_response(exchange.request.method))
             else:
                 self._serve_operation(exchange)
         except EXPECTED_ERRORS as error:
             exchange.respond(problem_response(problem_of(error)))
 
-    def _document(self, method: str) -> Response:
+    def _openapi_response(self, method: str) -> Response:
         if method not in ("GET", "HEAD"):
             raise Problem(405, "this path accepts only GET", headers={"allow": "GET, HEAD"})
         settings = self._settings
@@ -86,7 +86,7 @@ class Api:
         request = exchange.request
         route = self._router.find(request.path)
         if route is None:
-            raise Problem(404, f"there is no such path; {OPENAPI} lists all of them")
+            raise Problem(404, f"there is no such path; {OPENAPI_PATH} lists all of them")
         operation = route[0].get(request.method)
         if operation is None:
             allowed = ", ".join(route[0])
@@ -100,9 +100,11 @@ class Api:
             operation.body, exchange.body(operation.body_bytes_max)
         )
         slot = (
-            self._readers.acquire(request) if operation.reads_records else contextlib.nullcontext()
+            self._reader_limit.acquire(request)
+            if operation.reads_records
+            else contextlib.nullcontext()
         )
-        with slot, self._users.borrow(exchange) as user:
+        with slot, self._user_pool.borrow(exchange) as user:
             call = Call(user, self._writer, self._schemas, path, request.headers, query, body)
             result = operation.handler(call)
             if operation.media_type == EVENT_STREAM:

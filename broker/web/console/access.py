@@ -26,11 +26,11 @@ from ottla.core.security.acls import (
 )
 from ottla.core.security.authorization import host_fault
 
-_CLUSTER: Final = ResourceType.CLUSTER
+_CLUSTER_RESOURCE: Final = ResourceType.CLUSTER
 
 
 def show_quotas(request: PageRequest) -> View:
-    request.user.require(Operation.DESCRIBE_CONFIGS, _CLUSTER)
+    request.user.require(Operation.DESCRIBE_CONFIGS, _CLUSTER_RESOURCE)
     rows = [
         (str(entity), name, limit)
         for entity, limits in request.user.admin.describe_quotas(QuotaEntity({}))
@@ -53,7 +53,7 @@ class _UserRow:
 
 def show_users(request: PageRequest) -> View:
     user, search_text = request.user, request.query.get("q", "").strip().lower()
-    user.require(Operation.DESCRIBE, _CLUSTER)
+    user.require(Operation.DESCRIBE, _CLUSTER_RESOURCE)
     rows = {
         description.name: _UserRow(
             description.name, sorted(mechanism.sasl_name for mechanism in description.iterations)
@@ -70,7 +70,9 @@ def show_users(request: PageRequest) -> View:
         if any(search_text in name.lower() for name in (row.name, *row.groups))
     ]
     page = request.paginate(matching, sortable={"User": attrgetter("name")})
-    return View("users.html", {"page": page, "may_change": user.may(Operation.ALTER, _CLUSTER)})
+    return View(
+        "users.html", {"page": page, "may_change": user.may(Operation.ALTER, _CLUSTER_RESOURCE)}
+    )
 
 
 def add_user(request: PageRequest) -> Redirect:
@@ -160,7 +162,7 @@ def show_rights(request: PageRequest) -> View:
             "Name": attrgetter("name"),
         },
     )
-    may_change = not rules.allows_all and user.may(Operation.ALTER, _CLUSTER)
+    may_change = not rules.allows_all and user.may(Operation.ALTER, _CLUSTER_RESOURCE)
     values = {"page": page, "rules": rules, "may_change": may_change, "id_of": _acl_id}
     return View("rights.html", values)
 

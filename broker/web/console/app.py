@@ -94,8 +94,8 @@ class Console:
         self._shared = ConsoleServices(
             settings, Schemas(settings.schemas_topic), writer, serve_registry
         )
-        self._users = UserRequestPool(CLIENT_ID)
-        self._pages = ConcurrencyLimit(CONCURRENT_PAGES_MAX, "pages")
+        self._user_pool = UserRequestPool(CLIENT_ID)
+        self._page_limit = ConcurrencyLimit(CONCURRENT_PAGES_MAX, "pages")
         self._renderer = Renderer()
         self._router = Router((link(page.path), page) for page in PAGES)
         static = Path(__file__).parent / "static"
@@ -140,7 +140,7 @@ class Console:
             return
         form = _parse_form(exchange, route[0].form_bytes_max) if request.method == "POST" else {}
         path = {name: unquote(text) for name, text in route[1].items()}
-        with self._pages.acquire(request), self._users.borrow(exchange) as user:
+        with self._page_limit.acquire(request), self._user_pool.borrow(exchange) as user:
             query = _parse_urlencoded(request.query)
             page_request = PageRequest(user, self._shared, request.path, path, query, form)
             exchange.respond(self._respond(request, route[0], page_request))

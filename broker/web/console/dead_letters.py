@@ -43,8 +43,10 @@ def show_topics(request: PageRequest) -> View:
         # Subtracting offsets would give a wrong count, because transaction markers have offsets
         # too. The letters are therefore read.
         waiting = _UnretriedLetters(request, listing)
-        found = listing.search(waiting.ranges(), True, COUNTED_LETTERS_MAX + waiting.ahead)
-        letters = [*filter(waiting.has, found.records)]
+        found = listing.search(
+            waiting.ranges(), True, COUNTED_LETTERS_MAX + waiting.retried_count_max
+        )
+        letters = [*filter(waiting.is_waiting, found.records)]
         latest = letters[0] if letters else None
         rows.append(
             {
@@ -65,7 +67,7 @@ def show_letters(request: PageRequest) -> View:
     if "all" in request.query:
         found, next_query = listing.page(listing.ranges())
     else:
-        found, next_query = listing.page(waiting.ranges(), waiting.has)
+        found, next_query = listing.page(waiting.ranges(), waiting.is_waiting)
     letters = []
     for record in found.records:
         failure = read_failure(record.headers)  # shown instead of the raw error headers
@@ -74,7 +76,7 @@ def show_letters(request: PageRequest) -> View:
         error = [listing.rows.line_of(text) for text in texts]
         if not any(text.is_marked for text in error):
             row = replace(row, matching_headers=listing.rows.matching_headers(record))
-        letters.append((row, failure, error, waiting.has(record)))
+        letters.append((row, failure, error, waiting.is_waiting(record)))
     group, conditions = retry_group(name), _filter_parameters(request)
     values = {
         "name": name,
@@ -172,12 +174,12 @@ class _UnretriedLetters:
             self._progress = {index: progress for (_, index), progress in found.items()}
 
     @property
-    def ahead(self) -> int:
+    def retried_count_max(self) -> int:
         """How many letters within `ranges` may have been retried already, out of order.
 
         A search must read this many extra records. The result is at most `LETTERS_PER_RETRY_MAX`.
         """
-        runs = (run for progress in self._progress.values() for run in progress.ahead)
+        runs = (run for progress in self._progress.values() for run in progress.retried_count_max)
         return min(sum(map(len, runs)), LETTERS_PER_RETRY_MAX)
 
     def ranges(self) -> dict[int, range]:
@@ -187,7 +189,7 @@ class _UnretriedLetters:
             for i, offsets in ranges
         }
 
-    def has(self, letter: ConsumerRecord) -> bool:
+    def is_waiting(self, letter: ConsumerRecord) -> bool:
         """Whether the letter still waits for a retry."""
         return not self._progress.get(letter.partition, Progress()).is_done(letter.offset)
 

@@ -44,7 +44,7 @@ That includes the place after a semicolon, where spreadsheets in many countries 
 _NEGATIVE_NUMBER: Final = re.compile(r"-[0-9]+(\.[0-9]+)?")
 
 
-def urls(request: PageRequest, topic: str) -> dict[str, str]:
+def export_urls(request: PageRequest, topic: str) -> dict[str, str]:
     """Return the URLs that export a page's search, by their labels."""
     query = {**request.query, "before": None, "after": None, "live": None, "done": None}
     kinds = {"JSON Lines": "jsonl", "CSV": "csv"}

@@ -46,7 +46,7 @@ class LagTracker:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._watches: dict[Hashable, _LagHistory] = {}
+        self._histories: dict[Hashable, _LagHistory] = {}
 
     def observe(
         self, key: Hashable, rows: Sequence[Progress], now_seconds: float, *, is_streams: bool
@@ -58,9 +58,9 @@ class LagTracker:
         """
         lag, is_partial = total_lag(rows)
         with self._lock:
-            history = self._watches[key] = self._watches.pop(key, _LagHistory())
-            if len(self._watches) > TRACKED_GROUPS_MAX:
-                del self._watches[next(iter(self._watches))]
+            history = self._histories[key] = self._histories.pop(key, _LagHistory())
+            if len(self._histories) > TRACKED_GROUPS_MAX:
+                del self._histories[next(iter(self._histories))]
             samples, previously_waiting, waiting = history.samples, history.waiting, {}
             while samples and now_seconds - samples[0].taken_seconds > HISTORY_SECONDS:
                 samples.popleft()
@@ -82,7 +82,7 @@ class LagTracker:
     def forget(self, key: Hashable) -> None:
         """Forget the samples after an offset reset, which would otherwise look like progress."""
         with self._lock:
-            self._watches.pop(key, None)
+            self._histories.pop(key, None)
 
 
 def trend_text(samples: Sequence[Sample], *, lacks_consumer: bool = False) -> str | None:

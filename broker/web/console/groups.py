@@ -23,7 +23,7 @@ from ottla.core.health.lag import age_text
 from ottla.core.security.acls import Operation, ResourceType
 
 MEMBERS_SHOWN_MAX: Final = 200
-_GROUP: Final = ResourceType.GROUP
+_GROUP_RESOURCE: Final = ResourceType.GROUP
 _LAG_TRACKER: Final = LagTracker()
 
 
@@ -70,7 +70,7 @@ def show_group(request: PageRequest) -> View:
         },
     )
     in_flight = None
-    if view.is_share and user.may(Operation.DESCRIBE_CONFIGS, _GROUP, group_id):
+    if view.is_share and user.may(Operation.DESCRIBE_CONFIGS, _GROUP_RESOURCE, group_id):
         in_flight = user.admin.records_in_flight(group_id, [row.key for row in page.rows])
     lag, is_partial = total_lag(rows)
     dated = [row for row in rows if row.oldest_timestamp_ms is not None]
@@ -88,8 +88,8 @@ def show_group(request: PageRequest) -> View:
         "age": lambda timestamp_ms: age_text(now_ms - timestamp_ms),
         "causes": [(name, causes[name], text) for name, text in CAUSES.items() if causes[name]],
         "in_flight": in_flight,
-        "may_reset": user.may(Operation.READ, _GROUP, group_id),
-        "may_delete": user.may(Operation.DELETE, _GROUP, group_id),
+        "may_reset": user.may(Operation.READ, _GROUP_RESOURCE, group_id),
+        "may_delete": user.may(Operation.DELETE, _GROUP_RESOURCE, group_id),
     }
     return View("group.html", values)
 
@@ -102,7 +102,7 @@ def delete(request: PageRequest) -> Redirect:
 
 
 def show_reset(request: PageRequest) -> View:
-    request.user.require(Operation.READ, _GROUP, _group_id(request))
+    request.user.require(Operation.READ, _GROUP_RESOURCE, _group_id(request))
     view = GroupView(request.user, _group_id(request))
     topics = [*dict.fromkeys(row.topic for row in view.rows)]
     values: dict[str, Any] = {"group": view.group, "topics": topics}

@@ -14,7 +14,7 @@ from typing import Final
 from broker.web.console.rendering import CELL_CHARACTERS_MAX
 from ottla.tools.search import Shown
 
-LINE_CHARACTERS: Final = 200
+EXCERPT_CHARACTERS_MAX: Final = 200
 VISIBLE_CHARACTERS: Final = 56
 """About this many characters fit into the column of values on a laptop."""
 _LINE_MARKS_MAX: Final = 6
@@ -71,7 +71,7 @@ def excerpt(
                 kept.append(span)
     kept[-1] = range(kept[-1].start, len(text))
     pieces: list[tuple[str, bool]] = []
-    characters_left = LINE_CHARACTERS
+    characters_left = EXCERPT_CHARACTERS_MAX
     for span in kept:
         pieces += [("…", False)] * (span.start > 0)
         pieces += split_at_marks(text, marks, span[:characters_left])

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, Generic, TypeVar
 from urllib.parse import urlencode
 
-from broker.http.routes import CONSOLE
+from broker.http.routes import CONSOLE_PATH
 from broker.http.site.messages import Settings
 from broker.http.site.problems import Problem
 from broker.web.exchange import Exchange
@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 ROWS_PER_PAGE: Final = 100
 FORM_BYTES_MAX: Final = 64 * 1024
-_root = CONSOLE
+_console_url_prefix = CONSOLE_PATH
 """What every URL of the console begins with. A web process has one base path."""
 
 
@@ -66,7 +66,9 @@ class PageRequest:
         """Return the URL of this page with other values in its query. A value of None removes a
         field.
         """
-        return link(self.url.removeprefix(_root), **{**self.query, "done": None, **changes})
+        return link(
+            self.url.removeprefix(_console_url_prefix), **{**self.query, "done": None, **changes}
+        )
 
     def topic_link(self, name: str, /, **query: object) -> str:
         """Return the URL of a topic's records, or of its partitions if the user may not read it."""
@@ -164,14 +166,14 @@ class Page:
 
 
 def set_base_path(base_path: str) -> None:
-    global _root
-    _root = base_path + CONSOLE
+    global _console_url_prefix
+    _console_url_prefix = base_path + CONSOLE_PATH
 
 
 def link(path: str, /, **query: object) -> str:
     """Return the URL of a page. Empty values are left out of the query."""
     given = {name: value for name, value in query.items() if value not in (None, "")}
-    return _root + path + ("?" + urlencode(given) if given else "")
+    return _console_url_prefix + path + ("?" + urlencode(given) if given else "")
 
 
 def parse_number(text: str, what: str) -> int | None:

@@ -172,7 +172,7 @@ def _load_original(request: PageRequest) -> _OriginalRecord | None:
         if (
             not is_cut
             and not _INVALID_IN_TEXTAREA.search(text)
-            and _round_trips(request, used, text, record)
+            and _json_encodes_to_same_value(request, used, text, record)
         ):
             value, kind = text, "schema"
             schema = {"subject": used.subject, "version": str(used.version)}
@@ -198,7 +198,9 @@ def _load_original(request: PageRequest) -> _OriginalRecord | None:
     return _OriginalRecord(record, partition, form, lines, prefix)
 
 
-def _round_trips(request: PageRequest, used: Version, text: str, record: ConsumerRecord) -> bool:
+def _json_encodes_to_same_value(
+    request: PageRequest, used: Version, text: str, record: ConsumerRecord
+) -> bool:
     """Return whether the JSON text encodes to the record's value.
 
     The JSON can lose information, such as a message's type.

@@ -56,12 +56,12 @@ def describe_quorum(user: UserRequest) -> Quorum | None:
     options = replace(user.options, timeout_ms=WAIT_MS_MAX, request_timeout_ms=WAIT_MS_MAX)
     try:
         with NodeAdmin(NodeCluster(options)) as admin:
-            return quorum_of(admin.describe_quorum())
+            return build_quorum_view(admin.describe_quorum())
     except DeadlineError:
         return None
 
 
-def quorum_of(description: QuorumDescription) -> Quorum:
+def build_quorum_view(description: QuorumDescription) -> Quorum:
     """Build the rows of the quorum.
 
     A node's silence is measured against the most recent response of any voter, so it does not

@@ -17,7 +17,7 @@ from broker.web.records.reading import BATCH_BYTES_MAX
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.text.positions import cursor_text
 
-LIVE_RECORDS: Final = 20
+RECORDS_PER_LIVE_UPDATE: Final = 20
 """How many of the newest records a live page receives each time that its script asks."""
 
 
@@ -40,7 +40,7 @@ def show_records(request: PageRequest) -> View:
         "rows": rows,
         "column_urls": _column_urls(request, [*listing.columns], rows),
         "onward_url": request.link(**next_query) if found.cursor else None,
-        "export_urls": exporting.urls(request, topic.name),
+        "export_urls": exporting.export_urls(request, topic.name),
         "follow_url": _follow_url(request, {i: r.stop for i, r in ranges.items()})
         if is_live
         else None,
@@ -54,7 +54,7 @@ def show_new_records(request: PageRequest) -> View:
     ranges = listing.ranges()
     seen = dict(listing.reader.position(request.query.get("after") or "0:0").cursor or {})
     new = {i: range(max(seen.get(i, 0), r.start), r.stop) for i, r in ranges.items()}
-    found = listing.search(new, True, LIVE_RECORDS)
+    found = listing.search(new, True, RECORDS_PER_LIVE_UPDATE)
     seen |= {index: max(offsets.stop, seen.get(index, 0)) for index, offsets in ranges.items()}
     values = {
         "rows": [listing.rows.row(record) for record in found.records],

@@ -22,7 +22,7 @@ from ottla.core.security.acls import Operation, ResourceType
 from ottla.schemas.readable import KIND_NAMES, readable
 from ottla.schemas.state import references_of
 
-_REFERENCE: Final = re.compile(r"([^=]++)=(.+?)(?::([0-9]{1,9}))?")
+_REFERENCE_LINE_PATTERN: Final = re.compile(r"([^=]++)=(.+?)(?::([0-9]{1,9}))?")
 
 
 def show(request: PageRequest) -> View:
@@ -105,7 +105,7 @@ def _checked_subject(request: PageRequest, operation: Operation) -> str:
 def _registry_request_body(request: PageRequest) -> dict[str, Any]:
     references = []
     for line in filter(None, map(str.strip, request.form.get("references", "").splitlines())):
-        if (found := _REFERENCE.fullmatch(line)) is None:
+        if (found := _REFERENCE_LINE_PATTERN.fullmatch(line)) is None:
             raise Problem(
                 422, f"'{line[:100]}' is no reference; write NAME=SUBJECT or NAME=SUBJECT:VERSION"
             )

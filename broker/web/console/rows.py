@@ -13,7 +13,7 @@ from itertools import islice
 from typing import Final
 
 from broker.web.console.marking import (
-    LINE_CHARACTERS,
+    EXCERPT_CHARACTERS_MAX,
     VISIBLE_CHARACTERS,
     HighlightedText,
     excerpt,
@@ -68,7 +68,7 @@ class RecordRowBuilder:
         matches_in_cells = sum(
             is_match for cell in cells for field in cell for _, is_match in field.pieces
         )
-        characters_max = HEADER_CHARACTERS if whole else LINE_CHARACTERS
+        characters_max = HEADER_CHARACTERS if whole else EXCERPT_CHARACTERS_MAX
         headers = islice(self._headers(record), FULL_VIEW_HEADERS if whole else PREVIEW_HEADERS)
         return RecordRow(
             record=record,
@@ -108,7 +108,9 @@ class RecordRowBuilder:
 
     def _text_with_matches(self, part: Part) -> tuple[str, list[range]]:
         is_searched = self._filter or self._columns
-        text, _ = part.shown.line(SEARCHED_CHARACTERS_MAX if is_searched else LINE_CHARACTERS + 1)
+        text, _ = part.shown.line(
+            SEARCHED_CHARACTERS_MAX if is_searched else EXCERPT_CHARACTERS_MAX + 1
+        )
         return text, self._filter.marks(part, text)
 
     def _highlighted_prefix(self, part: Part, characters_max: int) -> HighlightedText:

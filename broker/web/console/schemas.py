@@ -20,7 +20,7 @@ from ottla.schemas.state import RegistryState, Version
 
 LINES_MAX: Final = 10_000
 REFERRERS_MAX: Final = 100
-_SUFFIXES: Final = {"AVRO": "avsc", "JSON": "json", "PROTOBUF": "proto"}
+_FILE_SUFFIX_BY_SCHEMA_TYPE: Final = {"AVRO": "avsc", "JSON": "json", "PROTOBUF": "proto"}
 
 
 def show_subjects(request: PageRequest) -> View:
@@ -75,7 +75,7 @@ def show_version(request: PageRequest) -> View | Download:
     shown = find_version(user, schemas, subject, version_number)
     text = readable(shown.content.kind, shown.content.text)
     if "download" in query:
-        name = f"schema-{shown.id}.{_SUFFIXES.get(shown.content.kind, 'txt')}"
+        name = f"schema-{shown.id}.{_FILE_SUFFIX_BY_SCHEMA_TYPE.get(shown.content.kind, 'txt')}"
         return Download(text.encode(errors="backslashreplace") + b"\n", name)
     with schemas.state() as state:
         versions = state.versions(subject, deleted=True)[::-1]

@@ -28,13 +28,13 @@ from ottla.dead_letters.progress import Progress
 from ottla.dead_letters.reader import read_progress
 from ottla.tools.search import Scan
 
-SECONDS_PER_REQUEST: Final = 0.15
+COUNT_SECONDS_PER_REQUEST: Final = 0.15
 """A request stops counting further topics after this time."""
-SECONDS_PER_TOPIC: Final = 1.0
+FIRST_LETTER_SEARCH_SECONDS: Final = 1.0
 """How long the partitions of one topic are searched for a first letter."""
 RECOUNT_SECONDS: Final = 30.0
 """A topic in which no letter was found is read again after this time, or when it changes."""
-USERS_MAX: Final = 64
+CACHED_USERS_MAX: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +81,7 @@ class DeadLetterCounter:
         with self._lock:
             self._by_user.pop(key, None)
             self._by_user[key] = counts
-            if len(self._by_user) > USERS_MAX:
+            if len(self._by_user) > CACHED_USERS_MAX:
                 del self._by_user[next(iter(self._by_user))]
         return [count for count in counts.values() if count.offsets != 0]
 
@@ -112,7 +112,7 @@ def _update_counts(
         counts[name] = DeadLetterCount(
             name, letters, has_more, sees_retries, sizes[name], time.monotonic()
         )
-        if time.monotonic() > began_at + SECONDS_PER_REQUEST:
+        if time.monotonic() > began_at + COUNT_SECONDS_PER_REQUEST:
             break
 
 
@@ -124,7 +124,7 @@ def _count_letters(user: UserRequest, topic: str, *, sees_retries: bool) -> tupl
     letters, began_at = 0, time.monotonic()
     for index, offsets in ranges.items():
         for part in _unretried_ranges(offsets, retried.get((topic, index), Progress())):
-            seconds_max = SECONDS_PER_REQUEST if letters else SECONDS_PER_TOPIC
+            seconds_max = COUNT_SECONDS_PER_REQUEST if letters else FIRST_LETTER_SEARCH_SECONDS
             if letters >= COUNTED_LETTERS_MAX or time.monotonic() > began_at + seconds_max:
                 return letters, True
             scan = Scan(reader, {index: part})

@@ -24,14 +24,14 @@ from ottla.tools.search.scan import size_of
 
 FETCH_BYTES: Final = 512 * 1024
 """The most bytes to fetch from one broker at a time. A larger batch still arrives."""
-PARTITION_BYTES: Final = 64 * 1024
+PARTITION_FETCH_BYTES: Final = 64 * 1024
 BATCH_BYTES_MAX: Final = 16 * 1024 * 1024
 """The most bytes of one decompressed batch."""
-RESULT_BYTES: Final = 1024 * 1024
+RESULT_BYTES_MAX: Final = 1024 * 1024
 """The size limit of one result. The record that reaches the limit is still included."""
 HEADERS_MAX: Final = 5_000
 """The most headers of one record."""
-_WAIT_MS: Final = 200
+_POLL_WAIT_MS: Final = 200
 
 
 SEARCH_SECONDS: Final = 2.0
@@ -96,20 +96,20 @@ class Reader(TopicLog):
     def read_records(
         self, limit: int, ends: Mapping[int, int], wait_ms: int
     ) -> list[ConsumerRecord]:
-        """Return the next records: up to `limit`, RESULT_BYTES, or the offsets in `ends`.
+        """Return the next records: up to `limit`, RESULT_BYTES_MAX, or the offsets in `ends`.
 
         If there are none, wait up to `wait_ms` for new ones.
         """
         records: list[ConsumerRecord] = []
         size_bytes = 0
         begun_ms = self._fetch_cluster.now_ms()
-        while len(records) < limit and size_bytes < RESULT_BYTES:
+        while len(records) < limit and size_bytes < RESULT_BYTES_MAX:
             polled = self._fetcher.poll(1, 0) if records else []
             if not polled:
                 passed_ms = self._fetch_cluster.now_ms() - begun_ms
                 is_behind = any(offset < ends.get(i, 0) for i, offset in self.cursor().items())
-                if is_behind and passed_ms < (_WAIT_MS if records else OPERATION_MS_MAX):
-                    polled = self._fetcher.poll(1, _WAIT_MS)
+                if is_behind and passed_ms < (_POLL_WAIT_MS if records else OPERATION_MS_MAX):
+                    polled = self._fetcher.poll(1, _POLL_WAIT_MS)
                 elif not records and passed_ms < wait_ms:
                     polled = self._fetcher.poll(1, min(wait_ms - passed_ms, 1_000))
                 else:
@@ -134,14 +134,14 @@ class Reader(TopicLog):
             if any(ranges.values()):
                 wanted.refresh()
             scan = Scan(self, ranges, wanted)
-            records = scan.step(limit, SEARCH_SECONDS, RESULT_BYTES)
+            records = scan.step(limit, SEARCH_SECONDS, RESULT_BYTES_MAX)
             self.left = scan.left
             self.assign(scan.cursor)
             wait_ms = deadline_ms - self._fetch_cluster.now_ms()
             if records or scan.left or wait_ms <= 0 or not self.read_records(1, {}, wait_ms):
                 return records
             self.assign(scan.cursor)
-            self._fetch_cluster.pause(_WAIT_MS // 2)  # lets records accumulate for one search
+            self._fetch_cluster.pause(_POLL_WAIT_MS // 2)  # lets records accumulate for one search
 
     def _new_fetcher(self) -> Fetcher:
         return Fetcher(
@@ -149,7 +149,7 @@ class Reader(TopicLog):
             reset=OffsetSpec.EARLIEST,
             isolation=self.isolation,
             fetch_bytes=FETCH_BYTES,
-            partition_bytes=PARTITION_BYTES,
+            partition_bytes=PARTITION_FETCH_BYTES,
             unpack=self._unpack,
             frugal=True,
         )

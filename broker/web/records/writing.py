@@ -123,7 +123,7 @@ class Writer:
                     index: partition_batches[0] for index, partition_batches in waiting.items()
                 }
                 for index, batch in next_batches.items():
-                    self._build((topic.topic_id, index), batch, seed)
+                    self._encode_batch((topic.topic_id, index), batch, seed)
                 failures = _send(user.cluster, topic, next_batches)
                 for index, batch in next_batches.items():
                     if batch.base_offset is not None:
@@ -154,7 +154,7 @@ class Writer:
             raise _to_problem(errors[0], len(places), len(records))
         return [places[number] for number in range(len(records))]
 
-    def _build(self, key: tuple[Uuid, int], batch: _Batch, seed: bytes | None) -> None:
+    def _encode_batch(self, key: tuple[Uuid, int], batch: _Batch, seed: bytes | None) -> None:
         if batch.data is not None:
             return
         if seed is None:

@@ -16,7 +16,7 @@ from ottla.schemas.state import Version
 
 def delete_subject(call: Call) -> HandlerResult:
     """Delete a subject, together with its config and its mode."""
-    subject, state = _subject_to_delete(call), call.state
+    subject, state = _checked_subject_to_delete(call), call.state
     versions, live = call.versions(subject, deleted=True), state.versions(subject)
     check_writable(state, subject)
     if call.flag("permanent"):
@@ -42,7 +42,7 @@ def delete_subject(call: Call) -> HandlerResult:
 
 
 def delete_version(call: Call) -> HandlerResult:
-    subject, state = _subject_to_delete(call), call.state
+    subject, state = _checked_subject_to_delete(call), call.state
     is_permanent = call.flag("permanent")
     version = call.version(subject, deleted=is_permanent or call.version_number() != -1)
     check_writable(state, subject)
@@ -62,7 +62,7 @@ def delete_version(call: Call) -> HandlerResult:
     return HandlerResult(version.version, build(version))
 
 
-def _subject_to_delete(call: Call) -> str:
+def _checked_subject_to_delete(call: Call) -> str:
     """Return the subject to delete, after checking the right and the query.
 
     A subject that is an alias is refused. Reads of an alias return its target's versions and hide

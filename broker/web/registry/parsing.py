@@ -15,8 +15,8 @@ from ottla.schemas.state import Content, RegistryState
 
 T = TypeVar("T")
 
-PARSED_CHARACTERS_MAX: Final = 6_000_000
-PARSED_CHARACTERS_MIN: Final = 5_000
+CACHE_CHARACTERS_MAX: Final = 6_000_000
+CACHE_ENTRY_CHARACTERS_MIN: Final = 5_000
 """The smallest size that a parsed schema counts as in the cache."""
 DIGESTS_MAX: Final = 50_000
 
@@ -54,7 +54,7 @@ class Parser:
     """Parses schemas, and caches the results. Threads may share a parser."""
 
     def __init__(self) -> None:
-        self._parsed: _LruCache[Schema] = _LruCache(PARSED_CHARACTERS_MAX)
+        self._parsed: _LruCache[Schema] = _LruCache(CACHE_CHARACTERS_MAX)
         self._digests: _LruCache[SchemaIdentity] = _LruCache(DIGESTS_MAX)
 
     def parse(self, source: SchemaSourceText) -> Schema:
@@ -64,7 +64,7 @@ class Parser:
         if (schema := self._parsed.get(source)) is None:
             schema = formats.parse(source.kind, source.text, dict(source.references))
             size = len(source.text) + sum(len(text) for _, text in source.references)
-            self._parsed.put(source, schema, max(size, PARSED_CHARACTERS_MIN))
+            self._parsed.put(source, schema, max(size, CACHE_ENTRY_CHARACTERS_MIN))
         return schema
 
     def identity(self, source: SchemaSourceText) -> SchemaIdentity:
@@ -95,7 +95,7 @@ class _LruCache(Generic[T]):
     """Drops the least recently used values while the sum of the sizes exceeds a limit."""
 
     def __init__(self, size_max: int) -> None:
-        self._left = size_max
+        self._free_size = size_max
         self._entries: OrderedDict[object, tuple[T, int]] = OrderedDict()
         self._lock = threading.Lock()
 
@@ -110,6 +110,6 @@ class _LruCache(Generic[T]):
         with self._lock:
             if key not in self._entries:
                 self._entries[key] = value, size
-                self._left -= size
-            while self._left < 0:
-                self._left += self._entries.popitem(last=False)[1][1]
+                self._free_size -= size
+            while self._free_size < 0:
+                self._free_size += self._entries.popitem(last=False)[1][1]

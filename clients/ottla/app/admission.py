@@ -26,14 +26,14 @@ from ottla.app.telemetry import Metrics
 
 logger = logging.getLogger("ottla.app")
 
-_BURST_SECONDS: Final = 0.05
+_RATE_CATCH_UP_SECONDS: Final = 0.05
 """How far a rate-limited listener may fall behind its schedule and still catch up.
 
 Timers fire late, so without this allowance the listener would stay below its rate.
 """
-_RUN_SECONDS: Final = 0.002
+_RATE_SLICE_SECONDS: Final = 0.002
 """With a rate limit, a worker receives at once as many records as the rate allows in this time."""
-_REPORT_SECONDS: Final = 2.0
+_REPORT_OUTAGE_AFTER_SECONDS: Final = 2.0
 """An outage is reported once it has lasted this long."""
 
 
@@ -110,7 +110,7 @@ class Admission:
         """Return how many of `wanted` records one worker may start at once under the rate limit."""
         if self._listener.rate is None or self._listener.batch is not None:
             return wanted
-        return max(1, min(wanted, int(self._listener.rate * _RUN_SECONDS)))
+        return max(1, min(wanted, int(self._listener.rate * _RATE_SLICE_SECONDS)))
 
     def on_start(self, handler: int | None, records: int, now: float) -> None:
         """Count the start of calls for `records` records against the rate limit.
@@ -118,7 +118,9 @@ class Admission:
         `handler` matters only during an outage.
         """
         if (rate := self._listener.rate) is not None:
-            self._next_start_at = max(self._next_start_at, now - _BURST_SECONDS) + records / rate
+            self._next_start_at = (
+                max(self._next_start_at, now - _RATE_CATCH_UP_SECONDS) + records / rate
+            )
         if handler is not None:
             self.breakers[handler].on_start(now)
 
@@ -207,7 +209,7 @@ class Admission:
             [
                 handler
                 for handler, breaker in enumerate(self.breakers)
-                if breaker.is_open and now >= breaker.opened_at + _REPORT_SECONDS
+                if breaker.is_open and now >= breaker.opened_at + _REPORT_OUTAGE_AFTER_SECONDS
             ],
         )
         for handler in {*before} ^ {*self._reported_outages}:

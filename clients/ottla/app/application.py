@@ -47,9 +47,9 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("ottla.app")
 
-_STOP_NOTICE_SECONDS: Final = 0.05
+_HANDLER_WAIT_AFTER_STOP_SECONDS: Final = 0.05
 """A handler that stops the app waits this long, so that its worker starts no further call."""
-_LOGIN_SECONDS: Final = 2.0
+_LOGIN_CHECK_TIMEOUT_SECONDS: Final = 2.0
 """An app with only an outbox waits this long for the cluster, to report a wrong login at once."""
 _CLUSTER_SWITCH_SECONDS: Final = 5.0
 """How long calls may take to finish when a running app moves to a test's cluster."""
@@ -112,7 +112,7 @@ class App(Router, Template):
         responds.
         """
         check_can_listen()
-        if self._joins_test():
+        if self._is_already_started_by_test():
             return
         self._check_stopped("start it")
         try:
@@ -169,7 +169,7 @@ class App(Router, Template):
         If none does, an app with an outbox returns the reason, and any other app raises the error.
         """
         if self._background_runners and not self.listeners:
-            timeout = min(timeout, _LOGIN_SECONDS)
+            timeout = min(timeout, _LOGIN_CHECK_TIMEOUT_SECONDS)
         try:
             await reach_cluster(connection, timeout)
         except OttlaError as error:
@@ -193,8 +193,8 @@ class App(Router, Template):
         """
         runners = self._runners
         if runners is not None and runners.is_inside_handler:
-            self._stop_from_inside(runners, timeout)
-            await asyncio.sleep(_STOP_NOTICE_SECONDS)
+            self._stop_from_handler(runners, timeout)
+            await asyncio.sleep(_HANDLER_WAIT_AFTER_STOP_SECONDS)
             return False
         is_owner = not self._hosts or self._hosts[0].task is asyncio.current_task()
         try:
@@ -218,7 +218,7 @@ class App(Router, Template):
         if runners.begin_stop(timeout) and self._hosts:
             self._hosts[-1].on_stopping(timeout)
 
-    def _stop_from_inside(self, runners: Runners, timeout: float) -> None:
+    def _stop_from_handler(self, runners: Runners, timeout: float) -> None:
         async def release() -> None:
             if self._runners is runners:
                 await self.stop(timeout)
@@ -291,7 +291,7 @@ class App(Router, Template):
         The host and the lifespan continue.
         """
         while not (runners.has_started or runners.is_stopping):  # noqa: ASYNC110
-            await asyncio.sleep(_STOP_NOTICE_SECONDS)
+            await asyncio.sleep(_HANDLER_WAIT_AFTER_STOP_SECONDS)
         was_running = runners.begin_stop(_CLUSTER_SWITCH_SECONDS)
         await runners.wait()
         await asyncio.to_thread(self._unlink)
@@ -307,7 +307,7 @@ class App(Router, Template):
     def _is_run_by_test(self) -> bool:
         return bool(self._hosts) and isinstance(self._hosts[-1], TestHost)
 
-    def _joins_test(self) -> bool:
+    def _is_already_started_by_test(self) -> bool:
         """Return whether `on` already runs the app, so the code under test need not start it."""
         loop = self._loop()
         if loop is None or not self._is_run_by_test():
@@ -327,7 +327,7 @@ class App(Router, Template):
 
     async def __aenter__(self) -> Self:
         check_can_listen()
-        if self._joins_test():
+        if self._is_already_started_by_test():
             self._context_hosts.append(None)
             return self
         self._check_stopped("start it")
@@ -373,7 +373,7 @@ class App(Router, Template):
 
         An app that runs already, as inside `on`, is neither started nor stopped.
         """
-        async with nullcontext() if self._joins_test() or self._loop() else self:
+        async with nullcontext() if self._is_already_started_by_test() or self._loop() else self:
             yield
 
     def on(self, cluster: Cluster, *, real_delays: bool = False) -> Hosting:

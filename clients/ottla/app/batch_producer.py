@@ -27,8 +27,8 @@ TRANSACTION_TIMEOUT_MS: Final = 10_000
 """The transaction time-out, which limits how long a killed process's open transaction delays
 readers. It can be short because no user code runs inside a transaction.
 """
-_TRANSACTION_LOG: Final = "__transaction_state"
-_WAIT_SECONDS: Final = 0.1
+_TRANSACTION_STATE_TOPIC: Final = "__transaction_state"
+_POLL_SECONDS: Final = 0.1
 _CALL_TIMEOUT_SECONDS: Final = 2.0
 _STALL_SECONDS: Final = 1.0
 """How long librdkafka may exceed a time-out before its producer is replaced."""
@@ -126,7 +126,7 @@ class BatchProducer:
         Return True otherwise, also if the cluster does not respond.
         """
         try:
-            metadata = self._producer.list_topics(_TRANSACTION_LOG, _CALL_TIMEOUT_SECONDS)
+            metadata = self._producer.list_topics(_TRANSACTION_STATE_TOPIC, _CALL_TIMEOUT_SECONDS)
         except KafkaException:
             return True
         return any(topic.partitions for topic in metadata.topics.values())
@@ -229,7 +229,7 @@ class BatchProducer:
         result.result()
 
     def _flush(self) -> None:
-        while self._producer.flush(_WAIT_SECONDS):
+        while self._producer.flush(_POLL_SECONDS):
             self._check_not_abandoned()
 
     def _retry_step(self, step: Callable[[float], None], seconds_max: float = 60.0) -> None:
@@ -240,7 +240,7 @@ class BatchProducer:
             except KafkaException as error:
                 if not error.args[0].retriable() or time.monotonic() > deadline:
                     raise
-            self._producer.poll(_WAIT_SECONDS)
+            self._producer.poll(_POLL_SECONDS)
             self._check_not_abandoned()
 
     def _check_not_abandoned(self) -> None:

@@ -25,7 +25,7 @@ ABANDONED_MAX: Final = 32
 _POLL_SECONDS: Final = 0.02
 _UNSET: Final = object()
 
-_Steps: TypeAlias = "SimpleQueue[Callable[[], object] | None]"
+_StepQueue: TypeAlias = "SimpleQueue[Callable[[], object] | None]"
 
 
 class CallThread:
@@ -41,7 +41,7 @@ class CallThread:
 
         A generator must reset a variable in the context in which it set the variable.
         """
-        self._steps: _Steps = SimpleQueue()
+        self._steps: _StepQueue = SimpleQueue()
         self.end = weakref.finalize(self, self._steps.put, None)
         self.thread = Context().run(_start_thread, self._steps)
 
@@ -133,13 +133,13 @@ class CallThreads:
             await asyncio.sleep(_POLL_SECONDS)
 
 
-def _start_thread(steps: _Steps) -> threading.Thread:
+def _start_thread(steps: _StepQueue) -> threading.Thread:
     thread = threading.Thread(target=_run_steps, args=(steps,), name="ottla-worker", daemon=True)
     thread.start()
     return thread
 
 
-def _run_steps(steps: _Steps) -> None:
+def _run_steps(steps: _StepQueue) -> None:
     while (step := steps.get()) is not None:
         step()
         del step

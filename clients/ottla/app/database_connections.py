@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from ottla.app.listener import Listener
 
-_CHECK_SECONDS: Final = 1.0
+_HEALTH_CHECK_INTERVAL_SECONDS: Final = 1.0
 """A connection is tested before a call if its last test is older than this.
 
 It is also tested after a failed call.
@@ -88,7 +88,7 @@ class _AsyncOrmThread:
     is_used = False
 
 
-_worker: Final = _WorkerThreadState()
+_worker_thread_state: Final = _WorkerThreadState()
 _idle_connections: Final[dict[threading.Thread, list[Any]]] = {}
 """The open connections of each thread that is between two calls."""
 _idle_lock: Final = threading.Lock()
@@ -122,13 +122,13 @@ def _manage_django_connections() -> Iterator[None]:
     with _idle_lock:
         _idle_connections.pop(thread, None)
     try:
-        if (now := time.monotonic()) >= _worker.check_at:
-            _worker.check_at = now + _CHECK_SECONDS
+        if (now := time.monotonic()) >= _worker_thread_state.check_at:
+            _worker_thread_state.check_at = now + _HEALTH_CHECK_INTERVAL_SECONDS
             _close_idle(only_ended=True)
             _close_unusable_connections(test=True)
         yield
     except BaseException:
-        _worker.check_at = 0.0
+        _worker_thread_state.check_at = 0.0
         _schedule_health_checks()
         raise
     finally:
@@ -148,7 +148,7 @@ async def _manage_django_connections_async() -> AsyncIterator[None]:
     _AsyncOrmThread.calls += 1
     try:
         if (now := time.monotonic()) >= _AsyncOrmThread.check_at:
-            _AsyncOrmThread.check_at = now + _CHECK_SECONDS
+            _AsyncOrmThread.check_at = now + _HEALTH_CHECK_INTERVAL_SECONDS
             # Close an old but working connection only if this is the only call. Another call may be
             # reading from a cursor of that connection.
             await sync_to_async(_close_unusable_connections)(
@@ -229,7 +229,9 @@ def _close(connection: Any) -> None:
 
 # SQLAlchemy
 
-_sessions: Final[ContextVar[set[Any] | None]] = ContextVar("ottla_sessions", default=None)
+_sessions_of_current_call: Final[ContextVar[set[Any] | None]] = ContextVar(
+    "ottla_sessions", default=None
+)
 """The sessions that the current call has used."""
 
 
@@ -239,7 +241,7 @@ def _watch_sessions() -> None:
     from sqlalchemy.orm import Session
 
     def note(session: Session, *_: object) -> None:
-        if (used := _sessions.get()) is not None:
+        if (used := _sessions_of_current_call.get()) is not None:
             used.add(session)
 
     for name in ("after_transaction_create", "before_attach", "before_commit"):
@@ -249,7 +251,7 @@ def _watch_sessions() -> None:
 
 def _roll_back_on_error() -> Iterator[None]:
     used: set[Any] = set()
-    _sessions.set(used)
+    _sessions_of_current_call.set(used)
     try:
         yield
     except Exception as error:
@@ -261,7 +263,7 @@ def _roll_back_on_error() -> Iterator[None]:
 
 async def _roll_back_on_error_async() -> AsyncIterator[None]:
     used: set[Any] = set()
-    _sessions.set(used)
+    _sessions_of_current_call.set(used)
     try:
         yield
     except Exception as error:

@@ -30,7 +30,9 @@ from ottla.core.errors import ConfigError
 _PER_HANDLER_OPTIONS: Final = frozenset(
     {"function", "topics", "patterns", "to", "timeout", "when", "dependencies", "scopes", "others"}
 ) | {"outage_on"}
-_ADVICE: Final = 'when={"type": "created"}, or types with a field such as type: Literal["created"]'
+_HANDLER_CONDITION_ADVICE: Final = (
+    'when={"type": "created"}, or types with a field such as type: Literal["created"]'
+)
 _decode_json_fields: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
@@ -157,7 +159,7 @@ def _tag_table(handlers: dict[int, Listener]) -> tuple[str, dict[object, int]]:
         pairs = {(tag, index) for index, tags in members for tag in tags[name]}
         if len(table := dict(pairs)) == len(pairs):
             return name, table
-    raise ConfigError(f"each handler needs {_ADVICE}")
+    raise ConfigError(f"each handler needs {_HANDLER_CONDITION_ADVICE}")
 
 
 def _literal_fields(kind: Any) -> list[dict[str, list[object]]]:

@@ -14,7 +14,7 @@ from ottla.core.system.operating_system import after_fork_in_child
 
 SHUTTING_DOWN: Final = "the interpreter is shutting down; send earlier, for example with atexit"
 _REAL_TIME_MODULE_PREFIXES: Final = ("ottla.", "asyncio.", "concurrent.")
-_RUN_SECONDS_MAX: Final = 60.0
+_COROUTINE_TIMEOUT_SECONDS: Final = 60.0
 
 
 def check_can_import() -> None:
@@ -59,9 +59,9 @@ def run_on(
     current_loop = asyncio._get_running_loop()
     try:
         if loop.is_running() and loop is not current_loop:
-            asyncio.run_coroutine_threadsafe(function(), loop).result(_RUN_SECONDS_MAX)
+            asyncio.run_coroutine_threadsafe(function(), loop).result(_COROUTINE_TIMEOUT_SECONDS)
         elif current_loop is None:  # for example, the loop of an async fixture between two tests
-            loop.run_until_complete(asyncio.wait_for(function(), _RUN_SECONDS_MAX))
+            loop.run_until_complete(asyncio.wait_for(function(), _COROUTINE_TIMEOUT_SECONDS))
         else:
             return False
     except TimeoutError:

@@ -20,7 +20,7 @@ from typing import Final
 
 _WEAKREF_FINALIZE_CODE: Final = weakref.finalize.__call__.__code__
 _F_LOCALS_IS_COPY: Final = sys.version_info < (3, 13)
-_DELETED: Final = object()
+_DELETED_ARGUMENT: Final = object()
 
 
 def is_interruption(caller: FrameType | None, origin: Container[FrameType]) -> bool:
@@ -68,14 +68,16 @@ def _is_signal_handler(frame: FrameType) -> bool:
             # `locals()`.
         )
     variables, interrupted = frame.f_locals, frame.f_back
-    arguments = [variables.get(name, _DELETED) for name in code.co_varnames[: code.co_argcount]]
+    arguments = [
+        variables.get(name, _DELETED_ARGUMENT) for name in code.co_varnames[: code.co_argcount]
+    ]
     if code.co_flags & CO_VARARGS:
         rest = variables.get(code.co_varnames[code.co_argcount + code.co_kwonlyargcount])
-        arguments += rest if type(rest) is tuple else [_DELETED] * 2
+        arguments += rest if type(rest) is tuple else [_DELETED_ARGUMENT] * 2
     for number, argument in pairwise(arguments):
         if argument is interrupted and interrupted is not None:
-            return type(number) in (int, signal.Signals) or number is _DELETED
-    return id(_DELETED) in map(id, arguments) and _is_registered_signal_handler(frame)
+            return type(number) in (int, signal.Signals) or number is _DELETED_ARGUMENT
+    return id(_DELETED_ARGUMENT) in map(id, arguments) and _is_registered_signal_handler(frame)
 
 
 def _is_registered_signal_handler(frame: FrameType) -> bool:

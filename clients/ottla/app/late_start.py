@@ -20,7 +20,7 @@ from ottla.app.topics import check_cluster
 
 logger = logging.getLogger("ottla.app")
 
-_CHECK_SECONDS: Final = 10.0
+_REACH_CLUSTER_TIMEOUT_SECONDS: Final = 10.0
 _RETRY_SECONDS: Final = 1.0
 
 
@@ -72,7 +72,7 @@ class LateRunner:
         while self._start_error is not None:
             try:
                 async with self._check_lock:
-                    await reach_cluster(self._services.connection, _CHECK_SECONDS)
+                    await reach_cluster(self._services.connection, _REACH_CLUSTER_TIMEOUT_SECONDS)
                     await asyncio.to_thread(self._services.registry.check_offered)
                 self._runner = self._create_runner()
                 await self._runner.start()
@@ -85,5 +85,5 @@ class LateRunner:
                         logger.error(
                             "a listener cannot start, and tries again: %s", self._start_error
                         )
-                    await failed.stop(_CHECK_SECONDS)
+                    await failed.stop(_REACH_CLUSTER_TIMEOUT_SECONDS)
                 await asyncio.sleep(_RETRY_SECONDS)

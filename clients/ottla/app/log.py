@@ -13,8 +13,8 @@ from ottla.core.text.redaction import without_secrets
 LogLevel: TypeAlias = Literal["debug", "info", "warning", "error"]
 LogFormat: TypeAlias = Literal["text", "json"]
 
-_REPEAT_SECONDS: Final = 30.0
-_EVENTS_MAX: Final = 1_000
+_SUPPRESS_REPEATS_SECONDS: Final = 30.0
+_REMEMBERED_MESSAGES_MAX: Final = 1_000
 _TRACEBACK_CHARACTERS_MAX: Final = 64_000
 _VARIABLE_PARTS_PATTERN: Final = re.compile(r"#(producer|consumer)-\d+|\(after \d+ms.*")
 
@@ -33,9 +33,9 @@ class RepeatFilter(logging.Filter):
         if record.levelno < logging.WARNING:
             return True
         event = _VARIABLE_PARTS_PATTERN.sub("", record.getMessage())
-        if abs(record.created - self._last_logged_at.get(event, 0.0)) < _REPEAT_SECONDS:
+        if abs(record.created - self._last_logged_at.get(event, 0.0)) < _SUPPRESS_REPEATS_SECONDS:
             return False
-        if len(self._last_logged_at) >= _EVENTS_MAX:
+        if len(self._last_logged_at) >= _REMEMBERED_MESSAGES_MAX:
             self._last_logged_at.clear()
         self._last_logged_at[event] = record.created
         return True

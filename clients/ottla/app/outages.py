@@ -46,7 +46,7 @@ _BLOCKING_RECORD_WAIT_SECONDS: Final = (1.0, 10.0, 40.0, 160.0, 300.0)
 
 The index is the number of records that were given up without ending the outage.
 """
-_RELAPSE_SECONDS: Final = 300.0
+_OUTAGE_RESUMES_WITHIN_SECONDS: Final = 300.0
 """If an outage ended without a success, a failure within this time resumes the outage."""
 
 
@@ -78,7 +78,7 @@ class Breaker:
         """This many new records are tried without a delay, to get past a series of bad records."""
         self.abandoned_blockers = 0
         """How many records that blocked others were given up in this outage."""
-        self._opening_histories: tuple[FailureHistory, ...] = ()
+        self._outage_trigger_histories: tuple[FailureHistory, ...] = ()
         """The records whose unknown errors began the outage."""
         self._probe_started_at: float | None = None
         self._backoff = Backoff(first_ms=100, max_ms=1000 * PROBE_SECONDS_MAX)
@@ -150,13 +150,16 @@ class Breaker:
             if other.first_failed_at < self._succeeded_at:
                 other_key, other = key, history
             self._suspect = key, history
-            if self._succeeded_at < self.opened_at and now < self._closed_at + _RELAPSE_SECONDS:
+            if (
+                self._succeeded_at < self.opened_at
+                and now < self._closed_at + _OUTAGE_RESUMES_WITHIN_SECONDS
+            ):
                 # The last outage ended without a success, so resume it. On a quiet topic, records
                 # fail one by one, and each would otherwise become a dead letter.
                 self._open(now)
             elif is_outage_error or other_key != key:
                 other.counted = self.abandoned_blockers = 0
-                self._opening_histories, self._blockers_expendable_at = (
+                self._outage_trigger_histories, self._blockers_expendable_at = (
                     (other, history),
                     now + _BLOCKING_RECORD_WAIT_SECONDS[0],
                 )
@@ -166,7 +169,7 @@ class Breaker:
         ):
             self.probe_at = now + self._backoff.next_seconds()
         if is_outage_error:
-            self._opening_histories, self._blockers_expendable_at = (
+            self._outage_trigger_histories, self._blockers_expendable_at = (
                 (),
                 now + _BLOCKING_RECORD_WAIT_SECONDS[-1],
             )
@@ -178,7 +181,7 @@ class Breaker:
 
         `history` is None if the record has had no attempt.
         """
-        if history is not None and history in self._opening_histories:
+        if history is not None and history in self._outage_trigger_histories:
             return history.first_failed_at
         if not blocks_others:
             return math.inf
@@ -203,7 +206,7 @@ class Breaker:
         """
         self.abandoned_blockers = (
             max(self.abandoned_blockers, 1)
-            if history in self._opening_histories
+            if history in self._outage_trigger_histories
             else self.abandoned_blockers + 1
         )
         self._blockers_expendable_at = (

@@ -13,12 +13,12 @@ from ottla.core.errors import ConfigError
 
 Errors: TypeAlias = type[BaseException] | tuple[type[BaseException], ...]
 
-_UNSIZED_DELAYS_MAX: Final = 10_000
+_ENDLESS_ABOVE_DELAY_COUNT: Final = 10_000
 """An iterator of unknown length counts as endless if it yields more delays than this."""
 _DELAYS_MAX: Final = 1_000_000
 _FOREVER_SECONDS: Final = 1e9
 _TEST_RETRY_DELAY_SECONDS: Final = 0.01
-_ADVICE: Final = (
+_RETRY_OPTION_ADVICE: Final = (
     "retry lists the seconds before each further attempt, as in retry=[1, 10, 60]; "
     "retry=[1, 10, 60, ...] repeats the last delay for ever"
 )
@@ -38,8 +38,8 @@ def checked_delays(retry: Iterable[float | EllipsisType]) -> tuple[float, ...]:
     if isinstance(retry, Endless):
         return retry
     if not isinstance(retry, Iterable):
-        raise ConfigError(_ADVICE)
-    count_max = min(max(length_hint(retry), _UNSIZED_DELAYS_MAX), _DELAYS_MAX)
+        raise ConfigError(_RETRY_OPTION_ADVICE)
+    count_max = min(max(length_hint(retry), _ENDLESS_ABOVE_DELAY_COUNT), _DELAYS_MAX)
     delays: list[Any] = []
     try:
         for delay in islice(retry, count_max + 1):
@@ -56,7 +56,7 @@ def checked_delays(retry: Iterable[float | EllipsisType]) -> tuple[float, ...]:
     if is_endless:
         delays.pop()
     if not all(map(_is_delay, delays)):
-        raise ConfigError(_ADVICE)
+        raise ConfigError(_RETRY_OPTION_ADVICE)
     return Endless(delays) if is_endless else tuple(delays)
 
 

@@ -28,7 +28,7 @@ from ottla.core.errors import ConfigError
 
 _POLL_SECONDS: Final = 0.05
 _GREEN_POLL_SECONDS: Final = 0.001
-_GRACE_SECONDS: Final = 5.0
+_DELIVERY_TIMEOUT_MARGIN_SECONDS: Final = 5.0
 """How long a caller waits beyond the time-out, which librdkafka normally reports."""
 _DEFAULTS: Final = {
     "linger.ms": 0,  # each caller waits for its record
@@ -71,7 +71,7 @@ class Sender:
         A green thread cannot wait inside librdkafka.
         """
         seconds = delivery_seconds(self._settings)
-        self.wait_seconds_max = seconds and seconds + _GRACE_SECONDS
+        self.wait_seconds_max = seconds and seconds + _DELIVERY_TIMEOUT_MARGIN_SECONDS
         """How long to wait for the future of a send."""
         watch_forks(self)
 
@@ -170,7 +170,7 @@ class Sender:
         finally:
             self._retire(producer)
             if thread is not None and thread is not threading.current_thread():
-                thread.join(_GRACE_SECONDS)
+                thread.join(_DELIVERY_TIMEOUT_MARGIN_SECONDS)
 
     def _after_fork(self) -> None:
         self._lock = threading.RLock()
@@ -180,7 +180,7 @@ class Sender:
         if self._producer is not None and self._wake is None and green_threads():
             # Threads were patched after the first send, and a real thread cannot wake a green
             # thread.
-            self._producer.flush(_GRACE_SECONDS)
+            self._producer.flush(_DELIVERY_TIMEOUT_MARGIN_SECONDS)
             self._retire(self._producer)
         if self._producer is None:
             try:

@@ -31,7 +31,7 @@ from ottla.app.telemetry import configured_tracer
 from ottla.app.transactions import Committer, Transaction
 from ottla.client.settings import redirects
 
-_SCHEMA_SECONDS_MAX: Final = 30.0
+_SCHEMA_WAIT_SECONDS_MAX: Final = 30.0
 
 
 class Template:
@@ -195,7 +195,7 @@ class Template:
         try:
             return encode(value, topic, format, self._registry)
         except SchemaPending as pending:
-            if time.monotonic() - began_at > _SCHEMA_SECONDS_MAX:
+            if time.monotonic() - began_at > _SCHEMA_WAIT_SECONDS_MAX:
                 raise SendError(f"cannot send to topic {topic}: {pending}") from None
             return pending
 

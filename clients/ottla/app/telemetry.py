@@ -65,7 +65,7 @@ class _MetricUpdateQueue(threading.local):
                 self._is_running = False
 
 
-_updates: Final = _MetricUpdateQueue()
+_metric_updates: Final = _MetricUpdateQueue()
 
 
 class Metrics(Observer):
@@ -105,7 +105,7 @@ class Metrics(Observer):
         _DEAD_LETTER_RECORDS.labels(self._app, listener.name).inc(records)
 
     def sent(self, topic: str, records: int) -> None:
-        _updates.run(lambda: self._count_sent(topic, records))
+        _metric_updates.run(lambda: self._count_sent(topic, records))
 
     def _count_sent(self, topic: str, records: int) -> None:
         counter = self._sent.get(topic)

@@ -24,7 +24,7 @@ _CREATION_SECONDS: Final = 0.5
 
 A consumer that subscribes before its topic exists finds the topic only seconds later.
 """
-_HEADER_BYTES: Final = 128 * 1024
+_DEAD_LETTER_HEADERS_BYTES: Final = 128 * 1024
 """Space for the headers that make a dead letter larger than its record."""
 _MAX_MESSAGE_BYTES_SETTING: Final = "max.message.bytes"
 
@@ -87,7 +87,8 @@ def create_dead_letter_topic(connection: Connection, topic: str, source: str) ->
             ]
             settings[_MAX_MESSAGE_BYTES_SETTING] = str(
                 min(
-                    int(response.result()[_MAX_MESSAGE_BYTES_SETTING].value) + _HEADER_BYTES,
+                    int(response.result()[_MAX_MESSAGE_BYTES_SETTING].value)
+                    + _DEAD_LETTER_HEADERS_BYTES,
                     2**31 - 1,
                 )
             )

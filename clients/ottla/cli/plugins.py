@@ -43,7 +43,7 @@ class PluginGroup(Group):
             return super().invoke(ctx)
         except Exception as error:  # the class of NoSuchOption depends on Typer's version
             if getattr(error, "possibilities", None) and hasattr(error, "option_name"):
-                _warn_of_unit(error)
+                _add_time_unit_hint(error)
             raise
 
     def list_commands(self, ctx: Any) -> list[str]:
@@ -60,7 +60,7 @@ class PluginGroup(Group):
         return server_command(cmd_name) if cmd_name in SERVER_COMMANDS else None
 
 
-def _warn_of_unit(error: Any) -> None:
+def _add_time_unit_hint(error: Any) -> None:
     """Extend an "unknown option" error with the hint that a unit belongs in the option's value.
 
     For Kafka's --timeout-ms, Typer suggests --timeout. That option is in seconds, so a user who

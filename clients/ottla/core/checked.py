@@ -15,10 +15,10 @@ from typing import Final
 
 from ottla.core.checks import check
 
-VARIABLE: Final = "CHECK_OTTLA_STATE"
+CHECKED_MODE_VARIABLE: Final = "CHECK_OTTLA_STATE"
 """The variable that turns the mode on. It lacks the prefix OTTLA_, which marks settings."""
 
-is_on = os.environ.get(VARIABLE) == "1"
+is_on = os.environ.get(CHECKED_MODE_VARIABLE) == "1"
 
 
 def compare(subject: object, kept: object, computed: object) -> None:

@@ -22,12 +22,12 @@ from typing import Final, NamedTuple, Protocol
 
 TOLERANCE_MS: Final = 5_000
 """Wall clocks agree if they differ by at most this."""
-_OVERRULE_AFTER_MS: Final = 1_000
+_USE_CLUSTER_TIME_AFTER_MS: Final = 1_000
 """How long the machine's clock must disagree before the cluster time replaces it."""
 _SUSPEND_MS_MAX: Final = 100 * 86_400_000
 """The largest forward jump that a suspended machine can plausibly explain."""
 _CLUSTER_TIME_AGE_MS_MAX: Final = 60_000
-_ALL_OFFSETS: Final = range(-(2**63), 2**63)
+_ANY_CLOCK_OFFSET_MS: Final = range(-(2**63), 2**63)
 
 
 class Clock(Protocol):
@@ -123,7 +123,7 @@ class ClusterClock:
     def __init__(self, machine: Clock) -> None:
         self.machine = machine
         self._received: _ReceivedTime | None = None
-        self._agreeing_offsets_ms = _ALL_OFFSETS
+        self._agreeing_offsets_ms = _ANY_CLOCK_OFFSET_MS
         """The machine agrees with the cluster while its wall time minus its monotonic time is in
         this range."""
 
@@ -135,11 +135,13 @@ class ClusterClock:
         now_ms, previous, differs_since_ms = self.now_ms(), self._received, None
         if abs(self.machine.timestamp_ms() - time.timestamp_ms) > TOLERANCE_MS:
             differs_since_ms = (
-                now_ms - _OVERRULE_AFTER_MS if previous is None else previous.differs_since_ms
+                now_ms - _USE_CLUSTER_TIME_AFTER_MS
+                if previous is None
+                else previous.differs_since_ms
             )
             differs_since_ms = now_ms if differs_since_ms is None else differs_since_ms
         is_lasting = (
-            differs_since_ms is not None and now_ms - differs_since_ms >= _OVERRULE_AFTER_MS
+            differs_since_ms is not None and now_ms - differs_since_ms >= _USE_CLUSTER_TIME_AFTER_MS
         )
         self._received = _ReceivedTime(
             time, now_ms, differs_since_ms, time.has_majority and is_lasting

@@ -1,6 +1,6 @@
 """The ids of the brokers that `ottla-server --brokers` runs on one machine. Pure.
 
-The first broker has the node's id, and each further one adds `ID_STEP`: node 2 runs the brokers 2,
+The first broker has the node's id, and each further one adds `BROKER_ID_STEP`: node 2 runs the brokers 2,
 1002, 2002 and so on.
 """
 
@@ -9,19 +9,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-ID_STEP: Final = 1_000
+BROKER_ID_STEP: Final = 1_000
 
 
 def broker_ids(node_id: int, brokers: int) -> range:
     """Return the ids of a node's brokers. The first broker is the node itself."""
-    return range(node_id, node_id + brokers * ID_STEP, ID_STEP)
+    return range(node_id, node_id + brokers * BROKER_ID_STEP, BROKER_ID_STEP)
 
 
 def machine_of_node(node_id: int, hosts: Mapping[int, str]) -> set[int]:
     """Return a node and the brokers that stop with it. `hosts` has the host of each broker.
 
     Sharing a host is not enough, because the nodes of `ottla up` share a host but stop separately.
-    The ids must also differ by a multiple of `ID_STEP`.
+    The ids must also differ by a multiple of `BROKER_ID_STEP`.
     """
     on_host = (other for other, host in hosts.items() if host == hosts.get(node_id))
-    return {node_id, *(other for other in on_host if (other - node_id) % ID_STEP == 0)}
+    return {node_id, *(other for other in on_host if (other - node_id) % BROKER_ID_STEP == 0)}

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from ottla.dead_letters import headers as names
 from ottla.dead_letters.headers import Header
 
-_SHARE_PREFIX = "__dlq.errors."
+_SHARE_HEADER_PREFIX = "__dlq.errors."
 _RETRYABLE_PREFIXES = (
     "kafka_original-",
     "kafka_exception-",
@@ -63,13 +63,13 @@ def read_failure(headers: Sequence[Header]) -> Failure:
             if not header[0].startswith((names.PREFIX, *_RETRYABLE_PREFIXES))
         )
         return _read_spring_failure("kafka_", dict(reversed(headers)), last, record_headers)
-    if _SHARE_PREFIX + "topic" in last:
+    if _SHARE_HEADER_PREFIX + "topic" in last:
         return Failure(
-            topic=_decode_text(last[_SHARE_PREFIX + "topic"]),
-            partition=_decode_decimal(last.get(_SHARE_PREFIX + "partition")),
-            offset=_decode_decimal(last.get(_SHARE_PREFIX + "offset")),
-            group=_decode_text(last.get(_SHARE_PREFIX + "group")),
-            message=_decode_text(last.get(_SHARE_PREFIX + "message")),
+            topic=_decode_text(last[_SHARE_HEADER_PREFIX + "topic"]),
+            partition=_decode_decimal(last.get(_SHARE_HEADER_PREFIX + "partition")),
+            offset=_decode_decimal(last.get(_SHARE_HEADER_PREFIX + "offset")),
+            group=_decode_text(last.get(_SHARE_HEADER_PREFIX + "group")),
+            message=_decode_text(last.get(_SHARE_HEADER_PREFIX + "message")),
             is_share_group=True,
             has_whole_record=False,
         )

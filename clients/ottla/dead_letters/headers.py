@@ -58,7 +58,7 @@ _TRUNCATION_MARK = b" [...] "
 
 
 _TOPIC_SUFFIXES = (".dlt", ".DLT", "-dlt")  # ottla.app, older Spring, Spring
-_SHARE_PREFIX = "dlq."
+_SHARE_TOPIC_PREFIX = "dlq."
 
 
 def dead_letter_headers(
@@ -154,8 +154,8 @@ def source_topic(dead_letter_topic: str) -> str | None:
     for suffix in _TOPIC_SUFFIXES:
         if dead_letter_topic.endswith(suffix):
             return dead_letter_topic.removesuffix(suffix) or None
-    if dead_letter_topic.startswith(_SHARE_PREFIX):
-        return dead_letter_topic.removeprefix(_SHARE_PREFIX) or None
+    if dead_letter_topic.startswith(_SHARE_TOPIC_PREFIX):
+        return dead_letter_topic.removeprefix(_SHARE_TOPIC_PREFIX) or None
     return None
 
 

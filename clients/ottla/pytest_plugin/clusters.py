@@ -242,7 +242,7 @@ class Clusters:
             if cluster and cluster._local is not None
         ]
 
-    def _warn(self, text: str) -> None:
+    def _add_summary_warning(self, text: str) -> None:
         """Add a line to pytest's summary. Unlike `warnings.warn`, this cannot fail a test."""
         message = warnings.WarningMessage(UserWarning(text), UserWarning, __file__, 0)
         arguments = {"warning_message": message, "when": "runtest", "nodeid": "", "location": None}
@@ -258,7 +258,7 @@ class Clusters:
             yield
         except Exception as error:
             if not self._wants_cluster:
-                self._warn(f"Ottla's cluster was not prepared for a test: {error}")
+                self._add_summary_warning(f"Ottla's cluster was not prepared for a test: {error}")
             elif isinstance(error, OttlaError):
                 raise pytest.fail.Exception(str(error), pytrace=False) from None
             else:

@@ -17,7 +17,7 @@ from ottla.pytest_plugin import settings
 from ottla.testing.redirection import redirect_apps_nowhere
 from ottla.tools.local.ports import free_ports
 
-_ADVICE: Final = (
+_ALWAYS_START_ADVICE: Final = (
     "Ottla starts no brokers for a run without tests. If your code connects when it is imported, "
     "set ottla_always_start = true in pytest's settings."
 )
@@ -45,4 +45,4 @@ class Listing:
     def pytest_make_collect_report(self) -> Generator[None, Any, None]:
         outcome = yield
         if outcome.excinfo is None and (report := outcome.get_result()).failed:
-            report.sections.append(("Ottla", _ADVICE))
+            report.sections.append(("Ottla", _ALWAYS_START_ADVICE))

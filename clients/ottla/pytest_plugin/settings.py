@@ -32,7 +32,7 @@ _PLACEHOLDERS: Final[dict[str, Callable[[Cluster], str]]] = {
 }
 _PLACEHOLDER: Final = re.compile(r"\$?\{\s*([\w.-]+)\s*\}")
 _ASSIGNMENT: Final = re.compile(r"([\w.-]+)\s*=\s*(.*)")
-_SECOND_VARIABLE: Final = re.compile(r"\}[\"']?[\s,]+[A-Z_]+\s*=")
+_SECOND_ASSIGNMENT_PATTERN: Final = re.compile(r"\}[\"']?[\s,]+[A-Z_]+\s*=")
 _COMMENT: Final = re.compile(r"(^|\s+)#( .*|$)")
 _QUOTED: Final = re.compile(r"""(["'])([^"']*)\1""")
 
@@ -57,7 +57,7 @@ def variable_templates(config: pytest.Config) -> dict[str, str]:
         config, "ottla_env", example="KAFKA_BOOTSTRAP_SERVERS={bootstrap}"
     )
     for name, template in templates.items():
-        if _SECOND_VARIABLE.search(template):
+        if _SECOND_ASSIGNMENT_PATTERN.search(template):
             raise ConfigError(f"ottla_env: put {name} and the next variable on separate lines")
         for unknown in set(_PLACEHOLDER.findall(template)) - set(_PLACEHOLDERS):
             known = ", ".join(f"{{{placeholder}}}" for placeholder in _PLACEHOLDERS)

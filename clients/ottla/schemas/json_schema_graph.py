@@ -56,7 +56,7 @@ SINGLE_SCHEMA_KEYWORDS: Final = (
 )
 SCHEMA_MAP_KEYWORDS: Final = ("properties", "patternProperties", "dependentSchemas")
 SCHEMA_LIST_KEYWORDS: Final = ("allOf", "anyOf", "oneOf", "prefixItems")
-_FIRST_DRAFT: Final = {
+_FIRST_DRAFT_BY_KEYWORD: Final = {
     **dict.fromkeys(("const", "contains", "propertyNames"), 6),
     **dict.fromkeys(("if", "then", "else"), 7),
     **dict.fromkeys(("minContains", "maxContains", "dependentRequired", "dependentSchemas"), 2019),
@@ -256,7 +256,9 @@ class _Linker:
 def _upgrade_keywords(source: dict[str, Any], draft: int) -> dict[str, Any]:
     if draft <= 7 and "$ref" in source:
         return {"$ref": source["$ref"]}
-    source = {key: value for key, value in source.items() if _FIRST_DRAFT.get(key, 0) <= draft}
+    source = {
+        key: value for key, value in source.items() if _FIRST_DRAFT_BY_KEYWORD.get(key, 0) <= draft
+    }
     if isinstance(source.get("items"), list):
         source["prefixItems"] = source.pop("items")
         if "additionalItems" in source:
@@ -294,7 +296,9 @@ def _detect_later_draft(document: Any) -> int | None:
             )
             for key in (*SCHEMA_MAP_KEYWORDS, "definitions", "$defs"):
                 waiting += schema[key].values() if isinstance(schema.get(key), dict) else ()
-    is_later = "$defs" in keywords or any(_FIRST_DRAFT.get(key, 0) > 7 for key in keywords)
+    is_later = "$defs" in keywords or any(
+        _FIRST_DRAFT_BY_KEYWORD.get(key, 0) > 7 for key in keywords
+    )
     if not is_later or "dependencies" in keywords:  # later drafts would ignore `dependencies`
         return None
     return next((draft for draft in (2020, 2019) if _metaschema(draft).is_valid(document)), None)

@@ -30,9 +30,9 @@ _TOKEN: Final = re.compile(
     r"|\(\?(?:[:=!>]|<[=!]|P?<\w+>|[-imsu]+[:)])|\(\?|.",
     re.S,
 )
-_IN_CLASS: Final = re.compile(rf"{_ESCAPE}|\[", re.S)
+_CHARACTER_CLASS_TOKEN: Final = re.compile(rf"{_ESCAPE}|\[", re.S)
 _ASCII_CLASSES: Final = {r"\d": "0-9", r"\w": "0-9A-Za-z_"}
-_TRANSLATED: Final = {
+_PYTHON_REGEX_BY_TOKEN: Final = {
     **{escape: f"[{members}]" for escape, members in _ASCII_CLASSES.items()},
     **{escape.upper(): f"[^{members}]" for escape, members in _ASCII_CLASSES.items()},
     "$": r"\Z",
@@ -60,7 +60,7 @@ class Patterns:
 
     def __init__(self) -> None:
         self._compiled: dict[str, regex.Pattern[str]] = {}
-        self._unrolled = 0
+        self._unrolled_size = 0
 
     def __or__(self, other: Patterns) -> Patterns:
         both = Patterns()
@@ -75,8 +75,8 @@ class Patterns:
             if len(pattern) > CHARACTERS_MAX:
                 raise ValueError(f"it has more than {CHARACTERS_MAX:,} characters")
             translated, unrolled = _translate(pattern)
-            self._unrolled += unrolled
-            if self._unrolled > UNROLLED_MAX:
+            self._unrolled_size += unrolled
+            if self._unrolled_size > UNROLLED_MAX:
                 raise ValueError("the patterns repeat too much; use minLength for long strings")
             self._compiled[pattern] = regex.compile(translated, regex.V0, cache_pattern=False)
         except (regex.error, ValueError, OverflowError, RecursionError) as error:
@@ -114,13 +114,13 @@ def _translate(pattern: str) -> tuple[str, int]:
             groups[-1] += last
         if groups[-1] > UNROLLED_MAX:
             break
-        if token[0] == "[" and token not in _TRANSLATED:
-            inner = _IN_CLASS.sub(
+        if token[0] == "[" and token not in _PYTHON_REGEX_BY_TOKEN:
+            inner = _CHARACTER_CLASS_TOKEN.sub(
                 lambda escape: _ASCII_CLASSES.get(escape[0]) or _escape(escape[0]), token[1:]
             )
             pieces.append("[" + inner)
         else:
-            pieces.append(_TRANSLATED.get(token) or _escape(token))
+            pieces.append(_PYTHON_REGEX_BY_TOKEN.get(token) or _escape(token))
     return "".join(pieces), sum(groups)
 
 

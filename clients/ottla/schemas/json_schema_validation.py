@@ -109,7 +109,7 @@ class Validator:
         if (found := self._trees.get((root, depth))) is None:
             found = self._trees[root, depth] = jsonschema_rs.Draft202012Validator(
                 root if isinstance(root, bool) else self._build_tree(root, depth, [_TREE_SIZE_MAX]),
-                keywords={"nextTree": _NextTree, "ownKeywords": _PythonKeywords},
+                keywords={"nextTree": _SubtreeValidationKeyword, "ownKeywords": _PythonKeywords},
                 offline=True,
             )
         return found
@@ -308,7 +308,7 @@ class _Mismatch(Exception):
     """A value violates a node. The arguments are the node and the value."""
 
 
-class _NextTree:
+class _SubtreeValidationKeyword:
     """The custom keyword `nextTree`, which validates a value against the next tree.
 
     The library prescribes the constructor and `validate`.
@@ -330,7 +330,7 @@ class _NextTree:
         return check.fits(self._node, value)
 
 
-class _PythonKeywords(_NextTree):
+class _PythonKeywords(_SubtreeValidationKeyword):
     def _is_valid(self, check: _Check, value: Any) -> bool:
         return not any(check.python_keyword_faults(self._node, value))
 

@@ -73,7 +73,7 @@ class ProtobufValues:
             value = prepare_message(value, kind, kind.name, self._any_types.FindMessageTypeByName)
             json_format.ParseDict(value, message, descriptor_pool=self._any_types.as_pool())
             if self._has_any:
-                self._unwrap_unknown_any(message)
+                self._unwrap_any_of_unknown_type(message)
             data = message.SerializeToString()
         except (*_JSON_ERRORS, EncodeError, AttributeError, LookupError, RecursionError) as error:
             reason = " ".join(str(error).split())[:400].rstrip(".")
@@ -89,7 +89,7 @@ class ProtobufValues:
         """
         message = self._parse_payload(payload)
         try:
-            if self._has_any or len(payload) * self._fields_max > DECODED_FIELDS_MAX:
+            if self._has_any or len(payload) * self._fields_per_message_max > DECODED_FIELDS_MAX:
                 self._prepare_for_json(message, [DECODED_FIELDS_MAX])
             value = json_format.MessageToDict(
                 message,
@@ -178,7 +178,7 @@ class ProtobufValues:
         return any(message.full_name == _ANY_TYPE for message in self._all_messages)
 
     @cached_property
-    def _fields_max(self) -> int:
+    def _fields_per_message_max(self) -> int:
         return max(len(message.fields) for message in self._all_messages)
 
     def _prepare_for_json(self, message: Message, fields_left: list[int]) -> None:
@@ -196,11 +196,11 @@ class ProtobufValues:
                     content = BytesValue(value=inner.value)
                 inner.value = content.SerializePartialToString()
 
-    def _unwrap_unknown_any(self, message: Message) -> None:
+    def _unwrap_any_of_unknown_type(self, message: Message) -> None:
         for inner in _walk_messages(message):
             if inner.DESCRIPTOR.full_name == _ANY_TYPE and inner.type_url:
                 if kind := self._any_types.find(inner.type_url):
-                    self._unwrap_unknown_any(
+                    self._unwrap_any_of_unknown_type(
                         content := self._new_message(kind).FromString(inner.value)
                     )
                     inner.value = content.SerializeToString()

@@ -72,9 +72,11 @@ _FEATURE_FILES: Final = {
           }
         }""",
 }
-_FEATURES_HEAD: Final = 'syntax = "proto2"; package pb; import "google/protobuf/descriptor.proto";'
+_FEATURES_PROTO_PREAMBLE: Final = (
+    'syntax = "proto2"; package pb; import "google/protobuf/descriptor.proto";'
+)
 TEXTS: Final = {name: 'syntax = "proto3";' + text for name, text in _CONFLUENT_FILES.items()} | {
-    f"google/protobuf/{language}_features.proto": _FEATURES_HEAD + text
+    f"google/protobuf/{language}_features.proto": _FEATURES_PROTO_PREAMBLE + text
     for language, text in _FEATURE_FILES.items()
 }
 

@@ -172,7 +172,7 @@ class Cluster(Faults, Helpers):
 
         It points to the first node that is running and not paused.
         """
-        node_id = min(self._control.awake(), default=self.node_ids[0])
+        node_id = min(self._control.unpaused_nodes(), default=self.node_ids[0])
         url = self._cluster.plan.schema_registry_url(node_id)
         if url is None:
             raise OttlaError("the schema registry needs http.listener and http.api.enable")
@@ -433,7 +433,7 @@ class Cluster(Faults, Helpers):
         kept = [keep_topics] if isinstance(keep_topics, str) else list(keep_topics)
         self.clear_faults()
         self._time.reset()
-        for node_id in set(self.running) - set(self._control.awake()):
+        for node_id in set(self.running) - set(self._control.unpaused_nodes()):
             self._control.resume(node_id)
         self._control.start_all()
         with self._admin() as access:
@@ -524,7 +524,7 @@ class Cluster(Faults, Helpers):
             return True
         # A node that was paused or cut off may not have learnt yet that it was fenced. The
         # responding node with the freshest metadata must therefore list it as a broker too.
-        awake = self._control.awake()
+        awake = self._control.unpaused_nodes()
         for other_id in self._nodes_by_metadata_freshness():
             if other_id in awake and (brokers := self._brokers_known_to(other_id)):
                 return node_id in brokers

@@ -31,7 +31,7 @@ RETURN_SECONDS_MAX: Final = 10.0
 This is twice the longest default heartbeat interval, since a member learns of a reset from a
 heartbeat.
 """
-_FETCH_INTERVAL_MS_MAX: Final = 1_000
+_CONSUMER_IDLE_AFTER_MS: Final = 1_000
 """A consumer counts as idle if it has not fetched for this long.
 
 By default, a fetch waits up to 500 ms.
@@ -116,7 +116,7 @@ class RunningConsumers:
     def note(self, access: HelperClient) -> None:
         """Record which consumers are fetching. Call this method before the reset."""
         self._fetches = (
-            _read_fetches(self._control, _FETCH_INTERVAL_MS_MAX).keys() - self._unresumed_fetches
+            _read_fetches(self._control, _CONSUMER_IDLE_AFTER_MS).keys() - self._unresumed_fetches
         )
         self._groups = []
         if self._fetches:

@@ -356,12 +356,14 @@ class Helpers(ABC):
         return problems
 
     def __describe_disruptions(self) -> list[str]:
-        absent = {node.node_id for node in self._cluster.plan.nodes} - set(self._control.awake())
+        absent = {node.node_id for node in self._cluster.plan.nodes} - set(
+            self._control.unpaused_nodes()
+        )
         nodes = [f"Node {node_id} is stopped or paused." for node_id in sorted(absent)]
         return nodes + self._describe_faults()
 
     def __attempt(self, attempt: Callable[[HelperClient], T], access: HelperClient) -> T:
-        if not self._control.awake():
+        if not self._control.unpaused_nodes():
             raise NotYet("no node of the test cluster runs")
         return attempt(access)
 

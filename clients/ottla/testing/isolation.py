@@ -97,7 +97,10 @@ class Cleaner:
         # Expire the sessions of disconnected group members. A member that was killed would
         # otherwise delay the next rebalance until its session expires.
         control.call_all(
-            "expire", node_ids=control.awake(), skipped_ms=FIRST_JUMP_MS_MAX, heartbeats=True
+            "expire",
+            node_ids=control.unpaused_nodes(),
+            skipped_ms=FIRST_JUMP_MS_MAX,
+            heartbeats=True,
         )
         written: dict[TopicPartition, range] = {}
         unfinished: set[TopicPartition] = set()
@@ -217,7 +220,7 @@ def _recreate_topics(
         return names
     with blocking_other_clients(control):
         recreated_topics: list[str] = control.call(
-            control.awake()[0], "renew_topics", names=sorted(names)
+            control.unpaused_nodes()[0], "renew_topics", names=sorted(names)
         )
         access.last_stable_offsets(access.partitions(recreated_topics))  # waits for the leaders
     return set(recreated_topics)

@@ -42,7 +42,7 @@ _POLL_SECONDS: Final = 0.01
 SECONDS_MAX: Final = 60.0
 """How long `clear` keeps retrying before the reset fails."""
 _RETRY_SECONDS: Final = 0.05
-_AGEING_ROUNDS_MAX = 30
+_LOG_AGEING_ROUNDS_MAX = 30
 _IDLE_ROUNDS_MAX = 8
 """`age_logs` stops after this many rounds in which no log was compacted.
 
@@ -83,7 +83,7 @@ class ClusterTime:
     def age_logs(self) -> None:
         """Apply the advanced time to the logs of all nodes, including nodes that missed a jump."""
         idle_rounds = 0
-        for _ in range(_AGEING_ROUNDS_MAX if self._jumps else 0):
+        for _ in range(_LOG_AGEING_ROUNDS_MAX if self._jumps else 0):
             results = [*filter(None, self._control.call_all("age_logs").values())]
             idle_rounds = 0 if any(compacted for compacted, _ in results) else idle_rounds + 1
             if idle_rounds == _IDLE_ROUNDS_MAX or not any(waits for _, waits in results):
@@ -99,7 +99,7 @@ class ClusterTime:
         return self._jumps[-1].ahead_ms if self._jumps else 0
 
     def _jump(self, skipped_ms: int, cut_off: set[int], heartbeats: bool) -> None:
-        find_fault = partial(_missing_coordinator_fault, cut_off)
+        find_fault = partial(_why_coordinators_not_ready, cut_off)
         statuses = wait_statuses(self._control, find_fault, FAILOVER_SECONDS_MAX)
         self._set_jumps(
             [*self._jumps, Jump(_real_timestamp_ms(statuses), self._ahead_ms + skipped_ms)]
@@ -131,7 +131,7 @@ def _real_timestamp_ms(statuses: Mapping[int, Status]) -> int:
     return max((s.timestamp_ms for s in statuses.values()), default=SystemClock().timestamp_ms())
 
 
-def _missing_coordinator_fault(cut_off: set[int], statuses: Mapping[int, Status]) -> str | None:
+def _why_coordinators_not_ready(cut_off: set[int], statuses: Mapping[int, Status]) -> str | None:
     missing = set(newest_status(statuses).coordinators) - (set(ready_brokers(statuses)) - cut_off)
     if not missing:
         return None

@@ -37,7 +37,7 @@ def describe_activity(
     access: HelperClient, began: EndOffsetSnapshot, first_topic: str | None = None
 ) -> Iterator[str]:
     """Yield lines with the last records of each topic, and with the lag of each group."""
-    if not access.control.awake():
+    if not access.control.unpaused_nodes():
         return
     try:
         yield from _describe_records(access, began.written_since(access.control), first_topic)

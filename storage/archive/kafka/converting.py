@@ -54,8 +54,8 @@ from storage.archive.packing import EXTENT_BYTES_MAX, ExtentScanner, Packer, mov
 from storage.archive.store import Store
 from storage.generated.archive_pb2 import Head, Manifest, Member, Partition, Topic
 
-POINT_NAME: Final = "from-kafka"
-_PROGRESS_BYTES: Final = 1 << 20
+RESTORE_POINT_NAME: Final = "from-kafka"
+_PROGRESS_INTERVAL_BYTES: Final = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +125,7 @@ async def write_restore_point(
 
 async def _next_generation(store: Store, cluster_id: str) -> int:
     latest = await manifests.latest_manifest(store, cluster_id)
-    if latest and [point.name for point in latest.manifest.points] == [POINT_NAME]:
+    if latest and [point.name for point in latest.manifest.points] == [RESTORE_POINT_NAME]:
         return latest.manifest.generation + 1
     if latest or cluster_id in await manifests.cluster_ids(store):
         raise Unconvertible(
@@ -139,7 +139,10 @@ async def _publish_manifest(store: Store, manifest: Manifest) -> str:
     cluster_id, generation = manifest.cluster_id, manifest.generation
     key = layout.manifest_key(cluster_id, generation, secrets.token_hex(8))
     manifest.points.add(
-        generation=generation, timestamp_ms=manifest.timestamp_ms, name=POINT_NAME, manifest_key=key
+        generation=generation,
+        timestamp_ms=manifest.timestamp_ms,
+        name=RESTORE_POINT_NAME,
+        manifest_key=key,
     )
     member = Member(cluster_id=cluster_id, joined_timestamp_ms=manifest.timestamp_ms)
     await put(store, key, [layout.encode(manifest)])
@@ -253,7 +256,7 @@ class _TopicWriter:
             self._add_finding("Open transactions, which are aborted", name)
         if replica.has_old_formats:
             self._add_finding("The message formats 0 and 1, whose records get format 2", name)
-        if source.remote_count:
+        if source.remote_only_offset_count:
             what = "Records that only Kafka's remote storage has"
             self._add_finding(what, f"{name} below offset {source.start_offset}")
         return partition
@@ -265,9 +268,9 @@ class _TopicWriter:
                 "What follows the last whole batch after a crash",
                 f"{name} from offset {tail.end_offset} on",
             )
-        if source.lost_count:
+        if source.lost_offset_count:
             what = "Committed records that no given replica has"
-            self._add_finding(what, f"{source.lost_count} at the end of {name}")
+            self._add_finding(what, f"{source.lost_offset_count} at the end of {name}")
         return source.replica.batches(source.start_offset, self._count_progress)
 
     def _note_first_gap(self, source: PartitionSource, batches: Iterable[Batch]) -> Iterator[Batch]:
@@ -330,7 +333,7 @@ class _TopicWriter:
 
     def _count_progress(self, size: int) -> None:
         self._done_bytes += size
-        if self._done_bytes - self._reported_bytes >= _PROGRESS_BYTES:
+        if self._done_bytes - self._reported_bytes >= _PROGRESS_INTERVAL_BYTES:
             self._reported_bytes = self._done_bytes
             self._on_progress(min(self._done_bytes, self._total_bytes), self._total_bytes)
 

@@ -32,7 +32,7 @@ OFFSETS_PARTITIONS: Final = 50
 
 _PREPARE_COMMIT: Final = 2
 _SHARE_GROUP_KEY: Final = 11
-_BATCH_RECORDS: Final = 100
+_RECORDS_PER_BATCH: Final = 100
 
 
 class _OffsetKey(NamedTuple):
@@ -151,7 +151,7 @@ def build_log_batches(pairs: Iterable[tuple[bytes, bytes]], timestamp_ms: int) -
     """Yield the batches of a log with these keys and values."""
     remaining_pairs, offset = iter(pairs), 0
     while records := [
-        (*pair, (), timestamp_ms) for pair in islice(remaining_pairs, _BATCH_RECORDS)
+        (*pair, (), timestamp_ms) for pair in islice(remaining_pairs, _RECORDS_PER_BATCH)
     ]:
         data = build_batch(records, base_offset=offset)
         offset += len(records)

@@ -22,7 +22,11 @@ from typing import Final, TypeAlias
 
 from storage import names
 from storage.archive.store import ArchiveError
-from storage.directories.kafka_directory import CLEAN_STOP, RECOVERY_POINTS, read_checkpoint
+from storage.directories.kafka_directory import (
+    CLEAN_SHUTDOWN_FILE,
+    RECOVERY_POINTS_FILE,
+    read_checkpoint,
+)
 from storage.vfs import OsVfs
 
 PartitionKey: TypeAlias = tuple[str, int]
@@ -88,7 +92,7 @@ def _read_directory(path: Path) -> Directory:
             f"{path} is no log directory of Kafka: it has no {meta.name}; "
             "give the folders that log.dirs names"
         )
-    if (path / names.STOP_MARK).exists():
+    if (path / names.STOP_MARK_FILE).exists():
         raise Unconvertible(f"{path} is a log directory of Ottla; give those of Kafka")
     refuse_in_use(path)
     text = meta.read_text("latin-1")
@@ -105,8 +109,8 @@ def _read_directory(path: Path) -> Directory:
         path,
         cluster_id["id"],
         int(node_id["id"]),
-        stopped_cleanly=(path / CLEAN_STOP).exists(),
-        recovery_points=offsets(RECOVERY_POINTS),
+        stopped_cleanly=(path / CLEAN_SHUTDOWN_FILE).exists(),
+        recovery_points=offsets(RECOVERY_POINTS_FILE),
         start_offsets=offsets("log-start-offset-checkpoint"),
         high_watermarks=offsets("replication-offset-checkpoint"),
         clean_offsets=offsets("cleaner-offset-checkpoint"),

@@ -193,9 +193,9 @@ class PartitionSource:
 
     replica: Replica
     start_offset: int
-    remote_count: int
+    remote_only_offset_count: int
     """How many earlier offsets only Kafka's remote storage has."""
-    lost_count: int
+    lost_offset_count: int
     """How many offsets beyond this replica's end were committed, according to the highest high
     watermark of all replicas.
     """
@@ -227,6 +227,6 @@ def choose_source(replicas: Sequence[Replica], *, is_tiered: bool = False) -> Pa
     return PartitionSource(
         best,
         start_offset=min(max(deleted, local), end),
-        remote_count=max(local - deleted, 0) if is_tiered else 0,
-        lost_count=max(committed - end, 0),
+        remote_only_offset_count=max(local - deleted, 0) if is_tiered else 0,
+        lost_offset_count=max(committed - end, 0),
     )

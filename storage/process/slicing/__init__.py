@@ -7,7 +7,13 @@ docs/internals/architecture.md explains the rules.
 """
 
 from storage.process.slicing.guard import no_pauses
-from storage.process.slicing.pace import AT_ONCE, SLICED, BriefPace, Pace, TooLong
+from storage.process.slicing.pace import (
+    NEVER_PAUSING_PACE,
+    PAUSING_PACE,
+    BriefPace,
+    Pace,
+    WorkTooLong,
+)
 from storage.process.slicing.steps import (
     ITEMS_PER_TURN,
     Steps,
@@ -21,21 +27,21 @@ from storage.process.slicing.turns import TURN_MS, SharedTurns
 from storage.process.slicing.work import (
     STEPS_BEFORE_FIRST_PAUSE,
     Work,
-    check_after_pauses,
     current_work,
     detach,
     paced,
     paced_sorted,
     pause,
+    register_check_after_pauses,
     run_coroutine,
     start,
     wait,
 )
 
 __all__ = [
-    "AT_ONCE",
     "ITEMS_PER_TURN",
-    "SLICED",
+    "NEVER_PAUSING_PACE",
+    "PAUSING_PACE",
     "STEPS_BEFORE_FIRST_PAUSE",
     "TURN_MS",
     "BriefPace",
@@ -43,9 +49,8 @@ __all__ = [
     "SharedTurns",
     "Steps",
     "T",
-    "TooLong",
     "Work",
-    "check_after_pauses",
+    "WorkTooLong",
     "current_work",
     "detach",
     "for_each",
@@ -53,6 +58,7 @@ __all__ = [
     "paced",
     "paced_sorted",
     "pause",
+    "register_check_after_pauses",
     "run_all_steps",
     "run_coroutine",
     "run_steps",

@@ -23,7 +23,7 @@ is_strict = False
 """Whether every call of `pause` or `paced` is checked, so that a misplaced call raises. Tests set
 this.
 """
-_no_pause_code: Final[dict[int, CodeType]] = {}  # by id, because hashing code is slow
+_no_pause_code_objects: Final[dict[int, CodeType]] = {}  # by id, because hashing code is slow
 _reported: Final[set[str]] = set()
 
 
@@ -34,7 +34,7 @@ def no_pauses(function: FunctionT) -> FunctionT:
     function. A `Work` that the function starts has its own stack and may pause, since its pauses do
     not suspend the function.
     """
-    _no_pause_code[id(function.__code__)] = function.__code__
+    _no_pause_code_objects[id(function.__code__)] = function.__code__
     return function
 
 
@@ -42,7 +42,7 @@ def may_pause() -> bool:
     """Whether the caller may pause. If not, the bug is reported."""
     frame: FrameType | None = sys._getframe(1)
     while frame is not None:
-        if id(frame.f_code) in _no_pause_code:
+        if id(frame.f_code) in _no_pause_code_objects:
             report_misplaced_pause(
                 f"a pause inside {frame.f_code.co_qualname}, which must not pause"
             )

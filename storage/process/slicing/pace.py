@@ -4,11 +4,11 @@ Code that processes record batches is called in appends, in request handlers and
 its caller knows whether other tasks may run in the middle of it. Such code therefore receives a
 `Pace`, and reports its progress to it. There are three kinds:
 
-- `AT_ONCE` runs the computation to its end without interruption.
-- `SLICED` *pauses* it about every 2 ms, so that other tasks of the event loop run. This works only
+- `NEVER_PAUSING_PACE` runs the computation to its end without interruption.
+- `PAUSING_PACE` *pauses* it about every 2 ms, so that other tasks of the event loop run. This works only
   inside a `Work` (work.py), which runs synchronous code that can be suspended.
-- `BriefPace` aborts it with `TooLong` as soon as it turns out to be long. The caller can then start
-  it again with `SLICED`.
+- `BriefPace` aborts it with `WorkTooLong` as soon as it turns out to be long. The caller can then start
+  it again with `PAUSING_PACE`.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ from storage.process.slicing.work import pause, wait
 
 T = TypeVar("T")
 
-BRIEF_STEPS_MAX: Final = 512
+BRIEF_PACE_STEPS_MAX: Final = 512
 """The most steps that a `BriefPace` allows.
 
 A step is the processing of one record or header, and takes about a microsecond.
 """
 
 
-class TooLong(Exception):
+class WorkTooLong(Exception):
     """A computation that had to be brief would take long.
 
-    The caller must restart it with `SLICED`.
+    The caller must restart it with `PAUSING_PACE`.
     """
 
 
@@ -40,30 +40,30 @@ class Pace:
     """Decides whether long work pauses. This base class never pauses, and uses no other thread."""
 
     def step(self, count: int) -> None:
-        """Report that `count` more steps were done. A subclass may pause or raise TooLong here."""
+        """Report that `count` more steps were done. A subclass may pause or raise WorkTooLong here."""
 
     def in_thread(self, threads: Executor, function: Callable[[], T]) -> T:
         """Call a slow function that releases the GIL for most of its time.
 
-        This base class calls it directly. `SLICED` runs it in `threads`, and `BriefPace` raises
-        TooLong.
+        This base class calls it directly. `PAUSING_PACE` runs it in `threads`, and `BriefPace` raises
+        WorkTooLong.
         """
         return function()
 
 
 class BriefPace(Pace):
-    """A `Pace` that raises TooLong instead of taking long. Each attempt needs a new object."""
+    """A `Pace` that raises WorkTooLong instead of taking long. Each attempt needs a new object."""
 
     def __init__(self) -> None:
         self._steps = 0
 
     def step(self, count: int) -> None:
         self._steps += count
-        if self._steps > BRIEF_STEPS_MAX:
-            raise TooLong
+        if self._steps > BRIEF_PACE_STEPS_MAX:
+            raise WorkTooLong
 
     def in_thread(self, threads: Executor, function: Callable[[], T]) -> T:
-        raise TooLong
+        raise WorkTooLong
 
 
 class _SlicedPace(Pace):
@@ -76,5 +76,5 @@ class _SlicedPace(Pace):
         return wait(asyncio.get_running_loop().run_in_executor(threads, function))
 
 
-AT_ONCE: Final = Pace()
-SLICED: Final[Pace] = _SlicedPace()
+NEVER_PAUSING_PACE: Final = Pace()
+PAUSING_PACE: Final[Pace] = _SlicedPace()

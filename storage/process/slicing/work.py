@@ -40,7 +40,7 @@ def pause(steps: int = 1) -> None:
     """Let other tasks run if the slice is over. `steps` counts the items since the last call."""
     if guard.is_strict:
         guard.may_pause()
-    work = _thread.work
+    work = _thread_state.work
     if work is not None:
         work.step(steps)
 
@@ -54,21 +54,21 @@ def paced(items: Iterable[T]) -> Iterable[T]:
     """
     if guard.is_strict:
         guard.may_pause()
-    work = _thread.work
-    return items if work is None else _paced(items, work)
+    work = _thread_state.work
+    return items if work is None else _iter_with_pauses(items, work)
 
 
 def wait(awaitable: Awaitable[T]) -> T:
     """Wait for `awaitable` inside a `Work`, and return its result."""
-    if _thread.work is None or not guard.may_pause():
+    if _thread_state.work is None or not guard.may_pause():
         raise InvariantError("a function waits where it cannot pause")
-    return cast(T, _thread.work.wait(awaitable))
+    return cast(T, _thread_state.work.wait(awaitable))
 
 
 def paced_sorted(items: Iterable[str]) -> Iterable[str]:
     """Return a sorted copy of the items, with pauses."""
     copied = [*items]
-    if _thread.work is None or len(copied) <= _SORT_RUN_ITEMS:
+    if _thread_state.work is None or len(copied) <= _SORT_RUN_ITEMS:
         return paced(sorted(copied))
     runs = []
     for first in range(0, len(copied), _SORT_RUN_ITEMS):
@@ -77,19 +77,19 @@ def paced_sorted(items: Iterable[str]) -> Iterable[str]:
     return paced(heapq.merge(*runs))
 
 
-def check_after_pauses(check: Callable[[set[T]], None], item: T) -> None:
+def register_check_after_pauses(check: Callable[[set[T]], None], item: T) -> None:
     """Register `check` to run after each later pause of the current work.
 
     `check` receives the set of all items that were registered with it. It must raise an exception
     if a fact that the work relies on has changed during the pause. The exception ends the work.
     """
-    if _thread.work is not None:
-        _thread.work.checks.setdefault(check, set()).add(item)
+    if _thread_state.work is not None:
+        _thread_state.work.checks.setdefault(check, set()).add(item)
 
 
 def current_work() -> Work[Any] | None:
     """Return the `Work` that runs at this moment, or None."""
-    return _thread.work
+    return _thread_state.work
 
 
 def start(function: Callable[[], T]) -> T | Coroutine[Any, Any, T]:
@@ -132,7 +132,7 @@ class Work(Generic[T]):
         "_function",
         "_granted_ms",
         "_greenlet",
-        "_has_begun",
+        "_has_run_as_long_work",
         "_outcome",
         "_slice_deadline",
         "_steps",
@@ -147,7 +147,7 @@ class Work(Generic[T]):
         self._outcome: tuple[Any, BaseException | None] | None = None
         self._steps = 0
         self._granted_ms = 0.0
-        self._has_begun = False  # whether it has run a slice as long work (turns.py)
+        self._has_run_as_long_work = False  # whether it has run a slice as long work (turns.py)
         self._turns: TurnScheduler | None = None
         self._slice_deadline: float | None = None
         """The end of the current slice, or None if the work uses the slice that all newly started
@@ -161,14 +161,16 @@ class Work(Generic[T]):
         """Count `steps`, and pause if the current slice is used up."""
         self._steps += steps
         if self._steps > STEPS_BEFORE_FIRST_PAUSE:
-            turns = self._turns = self._turns or _turns()
+            turns = self._turns = self._turns or _get_turn_scheduler()
             is_over = turns.now() >= (self._slice_deadline or turns.new_work_deadline())
-            if is_over and _thread.work is self and guard.may_pause():
+            if is_over and _thread_state.work is self and guard.may_pause():
                 is_long = self._granted_ms >= SHORT_WORK_MS
-                slice_ms = self.wait(turns.next_slice(is_long, has_begun=self._has_begun))
+                slice_ms = self.wait(
+                    turns.next_slice(is_long, has_begun=self._has_run_as_long_work)
+                )
                 self._slice_deadline = turns.now() + slice_ms / 1000
                 self._granted_ms += slice_ms
-                self._has_begun = is_long
+                self._has_run_as_long_work = is_long
 
     def wait(self, awaitable: Awaitable[Any]) -> Any:
         """Wait for `awaitable` from inside the work's function, and return its result."""
@@ -180,7 +182,9 @@ class Work(Generic[T]):
 
     def advance(self) -> bool:
         """Run the first slice. Return whether the function has ended."""
-        worker = self._greenlet = _thread.idle.pop() if _thread.idle else _new_worker()
+        worker = self._greenlet = (
+            _thread_state.idle.pop() if _thread_state.idle else _new_worker_greenlet()
+        )
         worker.gr_context = contextvars.copy_context()
         self._enter(worker.switch, None)
         return self._outcome is not None
@@ -209,16 +213,16 @@ class Work(Generic[T]):
 
     def _enter(self, switch: Callable[[Any], Any], argument: Any) -> None:
         worker = cast(Any, self._greenlet)
-        outer, _thread.work = _thread.work, self
+        outer, _thread_state.work = _thread_state.work, self
         worker.parent = worker.getcurrent()
         begun = time.perf_counter()
         try:
             worker.awaited = switch(argument)
         finally:
-            _thread.work = outer
+            _thread_state.work = outer
             self.used_seconds += time.perf_counter() - begun
-        if self._outcome is not None and len(_thread.idle) < _IDLE_GREENLETS_MAX:
-            _thread.idle.append(worker)
+        if self._outcome is not None and len(_thread_state.idle) < _IDLE_GREENLETS_MAX:
+            _thread_state.idle.append(worker)
 
     def call(self) -> None:
         """Run the function in the current greenlet, and store its result or exception."""
@@ -239,28 +243,28 @@ class _ThreadState(threading.local):
         """Greenlets for the next work. A new one costs two system calls."""
 
 
-_thread = _ThreadState()
+_thread_state = _ThreadState()
 
 
-def _turns() -> TurnScheduler:
+def _get_turn_scheduler() -> TurnScheduler:
     loop = asyncio.get_running_loop()
-    if _thread.turns is None or _thread.turns.loop is not loop:
-        _thread.turns = TurnScheduler(loop)
-    return _thread.turns
+    if _thread_state.turns is None or _thread_state.turns.loop is not loop:
+        _thread_state.turns = TurnScheduler(loop)
+    return _thread_state.turns
 
 
-def _new_worker() -> greenlet:
+def _new_worker_greenlet() -> greenlet:
     from greenlet import greenlet
 
     def serve(_: None) -> None:
         while True:
-            cast(Any, _thread.work).call()
+            cast(Any, _thread_state.work).call()
             cast(Any, greenlet.getcurrent()).parent.switch(None)
 
     return greenlet(serve)
 
 
-def _paced(items: Iterable[T], work: Work[Any]) -> Iterator[T]:
+def _iter_with_pauses(items: Iterable[T], work: Work[Any]) -> Iterator[T]:
     step = work.step
     if not items:
         step(1)
@@ -282,7 +286,7 @@ class _Yielded:
 
 
 def _drive_coroutine(coroutine: Coroutine[Any, Any, T]) -> T:
-    work = cast(Work[T], _thread.work)
+    work = cast(Work[T], _thread_state.work)
     try:
         yielded = coroutine.send(None)
         while True:

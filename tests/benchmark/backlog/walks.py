@@ -32,12 +32,12 @@ from broker.generated import archiving_pb2 as pb
 from broker.mirror.copying.cursor import OffsetRange
 from broker.mirror.copying.partition_copy import FetchedPartition, PartitionCopy
 from broker.replication.leader.cold_reads import ColdReads
-from broker.replication.leader.copied_batches import append_mirrored, begin_at
+from broker.replication.leader.copied_batches import append_mirrored, start_log_at
 from broker.replication.partition import Partition
 from ottla.record.build import build_batch
 from storage.archive.folder_store import FolderStore
 from storage.archive.manifests import read_location
-from storage.archive.seeding import Seed
+from storage.archive.seeding import SeededLogBuilder
 from storage.archive.store import DamagedObject, Store
 from storage.config import LogConfig
 from storage.generated.archive_pb2 import Partition as Archived
@@ -156,7 +156,7 @@ class Backlog:
                 self.commits,
                 0,
                 is_compacted=True,
-                with_history=records.KEYS_WITH_HISTORY,
+                with_history=records.KEY_PREFIXES_KEEPING_OLD_VALUES,
             )
             assert loaded.record_count == self.end_offset
 
@@ -187,7 +187,7 @@ class Backlog:
         broker = TieredBroker(host=host, cache_bytes=CACHE_BYTES)
         broker.store = cast(Any, self.store)
         broker.restart()
-        begin_at(broker.partition(), self.end_offset)
+        start_log_at(broker.partition(), self.end_offset)
         broker.archived().CopyFrom(self.archived)
         broker.topic.is_tiered = True
         broker.commit()
@@ -205,7 +205,7 @@ class Backlog:
         host.partition(1)  # the first log switches its directory to the current formats
 
         async def walk() -> None:
-            seed = Seed(host.logs, host.clock, "topic", 0, TOPIC_ID)
+            seed = SeededLogBuilder(host.logs, host.clock, "topic", 0, TOPIC_ID)
             await asyncio.to_thread(seed.begin, LogConfig(), 0, 0)
             for extent in self.archived.extents:
                 data = await read_location(self.store, extent.location)

@@ -117,6 +117,6 @@ def counted_cluster(
     program, pipe = Path(__file__).with_name("counted.py"), subprocess.PIPE
     with tempfile.TemporaryDirectory(prefix="ottla-lines-") as folder:
         command = [python, "-I", program, "cluster", folder, options]
-        environment = os.environ | {checked.VARIABLE: "0"}
+        environment = os.environ | {checked.CHECKED_MODE_VARIABLE: "0"}
         with subprocess.Popen(command, stdin=pipe, stdout=pipe, env=environment) as process:
             yield CountedCluster(Target(*json.loads(process.stdout.readline())), folder)

@@ -24,7 +24,7 @@ from ottla.protocol.calls.moves import Action, Arguments, Assignment, Goal, Move
 from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.config import LogConfig
 from storage.manager.manager import LogManager
-from storage.names import DIVERGED_ENDING
+from storage.names import DIVERGED_FOLDER_SUFFIX
 from tests.support.controller.control_plane import control_plane
 from tests.support.in_loop import in_loop
 from tests.support.storage.disk import TOPIC_ID, fill
@@ -56,7 +56,7 @@ class Story:
 
     def diverge(self, index=0):
         fill(self.logs.open_log("t", index, TOPIC_ID, LogConfig()), 3)
-        return self.logs.set_log_aside("t", index, TOPIC_ID, DIVERGED_ENDING)
+        return self.logs.set_log_aside("t", index, TOPIC_ID, DIVERGED_FOLDER_SUFFIX)
 
     async def start(self, broker_id=2):
         async def measure():
@@ -74,7 +74,9 @@ class Story:
     async def call(self, action, *, is_trial=False, **arguments):
         text = json.dumps(Arguments(**arguments), default=as_json)
         voters = self.plane.brokers[1].client.voters
-        result = await voters.call_mover(action, text, validate_only=is_trial, timeout_ms=30_000)
+        result = await voters.call_replica_mover(
+            action, text, validate_only=is_trial, timeout_ms=30_000
+        )
         return json.loads(result)
 
     async def outcome(self, kind):
@@ -90,7 +92,7 @@ class Story:
         return str(goal.progress.obstacles[0])
 
     async def check(self, kind):
-        folders = [name for name in self.vfs.listdir(DISK) if name.endswith(DIVERGED_ENDING)]
+        folders = [name for name in self.vfs.listdir(DISK) if name.endswith(DIVERGED_FOLDER_SUFFIX)]
         named = await self.outcome(kind) or ""
         assert all(name in named for name in folders), "the broker is called empty"
 
@@ -152,7 +154,7 @@ async def test_a_broker_with_a_folder_of_committed_records_is_not_called_empty(e
 
 def goals_ignore_folders(monkeypatch):
     monkeypatch.setattr(operator_goals, "folder_obstacle", lambda *_: None)
-    monkeypatch.setattr(goal_commands, "needed_folders", lambda *_: [])
+    monkeypatch.setattr(goal_commands, "folders_not_given_up", lambda *_: [])
 
 
 def a_broker_serves_before_it_reports(monkeypatch):

@@ -14,7 +14,7 @@ import pytest
 from broker.rpc.server import GrpcServer
 from controller.active.active_controller import ActiveController
 from controller.active.fencing import responds
-from controller.channels import KEEPALIVE_MS, PING_MS_MAX
+from controller.channels import KEEPALIVE_MS, PING_TIMEOUT_MS
 from ottla.testing import Cluster
 from tests.support.cluster.topics import create_topic
 from tests.support.controller.control_plane import control_plane
@@ -108,7 +108,9 @@ def test_grpc_keeps_the_connection_to_a_controller_that_responds_late_to_pings()
     with Cluster(brokers=2) as cluster:
         assert cluster.controller() == 1
         cluster.pause(1)
-        time.sleep((KEEPALIVE_MS + PING_MS_MAX) / 1000 + 0.3)  # gRPC's timers use the real clock
+        time.sleep(
+            (KEEPALIVE_MS + PING_TIMEOUT_MS) / 1000 + 0.3
+        )  # gRPC's timers use the real clock
         cluster.resume(1)
         create_topic(cluster.bootstrap, "after", 1, 1)
         assert not re.search("session with .* ended: .*(UNAVAILABLE|INTERNAL)", cluster.log(2))

@@ -197,7 +197,7 @@ async def test_a_quorum_thread_that_is_stuck_on_a_healthy_disk_is_named(
 @in_loop
 async def test_a_voter_whose_event_loop_is_stuck_hands_leadership_over() -> None:
     async with quorum_of(3) as (stuck, *others):
-        await asyncio.sleep(2 * voter_watch.WATCH_MS / 1000)
+        await asyncio.sleep(2 * voter_watch.CHECK_INTERVAL_MS / 1000)
         stuck.task.cancel()  # the voter hears no more from its loop
         await active_of(others)
 

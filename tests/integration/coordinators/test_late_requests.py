@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import confluent_kafka as ck
 import pytest
 
-from broker.api.network.proxy_protocol import POOLS_CONNECTIONS
+from broker.api.network.proxy_protocol import POOLS_CONNECTIONS_SETTING
 from broker.coordinators.transactions.connections import LATE_REQUESTS_MAX
 from ottla.protocol.api import ApiKey
 from ottla.testing import Cluster
@@ -168,11 +168,11 @@ def commit_through_a_pool(cluster: Cluster, count: int) -> SerialProxy:
 def test_a_pool_keeps_its_connections_and_the_log_names_the_setting(cluster: Cluster) -> None:
     # Each close doubles librdkafka's pause before it connects again, by default up to 10 s.
     assert commit_through_a_pool(cluster, 4).refusals <= 2 * LATE_REQUESTS_MAX
-    assert f"listener.name.plaintext.{POOLS_CONNECTIONS}=true" in cluster.log(1)
+    assert f"listener.name.plaintext.{POOLS_CONNECTIONS_SETTING}=true" in cluster.log(1)
 
 
 def test_a_listener_for_a_pool_needs_no_retries() -> None:
-    settings = {f"listener.name.plaintext.{POOLS_CONNECTIONS}": True}
+    settings = {f"listener.name.plaintext.{POOLS_CONNECTIONS_SETTING}": True}
     with Cluster(brokers=1, settings=settings) as cluster:
         proxy = commit_through_a_pool(cluster, 30)
         assert proxy.refusals == 0

@@ -132,7 +132,7 @@ class Handlers:
                 18,
                 self.fetch,
                 access=(),
-                sends_parts=True,
+                sends_file_ranges=True,
                 throttles_in_response=True,
             ),
         ]

@@ -9,7 +9,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from ottla.client import Admin
 from ottla.testing import Cluster
-from storage.manager.absent_logs import UNRECORDED_OFFSETS_MAX
+from storage.manager.absent_logs import OFFSETS_SINCE_CHECKPOINT_MAX
 from tests.support.cluster.local_user import user as user
 from tests.support.cluster.operating import documented, reported
 from tests.support.waiting import SECONDS_MAX, wait_until
@@ -99,7 +99,7 @@ def test_archived_records_return_before_the_lost_offsets_are_skipped(tmp_path, p
         consumer = consumer_of(cluster, "reader")
         consumer.assign([TopicPartition("orders", 0, 0)])
         assert read(consumer, b"new") == [b"old", b"new"]
-        assert consumer.position(consumer.assignment())[0].offset > UNRECORDED_OFFSETS_MAX
+        assert consumer.position(consumer.assignment())[0].offset > OFFSETS_SINCE_CHECKPOINT_MAX
         consumer.close()
 
 

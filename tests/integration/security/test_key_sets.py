@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from broker.api.security.sasl.key_sets import BYTES_MAX, read_keys
+from broker.api.security.sasl.key_sets import KEY_SET_BYTES_MAX, read_keys
 from tests.support.security.identity_provider import IdentityProvider
 
 PROVIDER = IdentityProvider("one")
@@ -25,7 +25,7 @@ class Answers(BaseHTTPRequestHandler):
             return
         match self.path:
             case "/large":
-                body = b" " * (BYTES_MAX + 1)
+                body = b" " * (KEY_SET_BYTES_MAX + 1)
             case "/moved":
                 location = "/keys"
             case "/elsewhere":

@@ -174,7 +174,7 @@ def test_a_topic_keeps_its_offsets_for_an_idle_consumer_and_the_report_says_so(c
 
 def test_a_consumer_that_is_not_polled_delays_only_one_reset(monkeypatch):
     monkeypatch.setattr(groups, "RETURN_SECONDS_MAX", 0.1)
-    monkeypatch.setattr(groups, "_FETCH_INTERVAL_MS_MAX", 60_000)
+    monkeypatch.setattr(groups, "_CONSUMER_IDLE_AFTER_MS", 60_000)
     waits = mock.Mock(wraps=groups.wait)
     monkeypatch.setattr(groups, "wait", waits)
     with Cluster(1, topics=["orders"]) as cluster, Consumer(cluster.bootstrap) as consumer:

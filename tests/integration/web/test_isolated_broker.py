@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from broker.http.needs import NEEDS_CONFIRMATION, section_of
-from broker.http.routes import REGISTRY_JSON
+from broker.http.needs import NEEDS_CONFIRMATION, path_section
+from broker.http.routes import REGISTRY_MEDIA_TYPE
 from ottla.testing import Cluster
 from ottla.tools.local.probes import brokers_seen
 from tests.support.http.web import check_no_errors, client, ok, problem
@@ -53,7 +53,7 @@ def test_a_cut_off_broker_refuses_every_route_that_reads_its_own_state(cluster):
         for path in (LATEST, "/subjects/payments/versions", "/subjects", "/schemas/ids/2"):
             response = cut_off.get(path)
             assert response.status_code == response.json()["error_code"] == 503
-            assert response.headers["content-type"] == REGISTRY_JSON
+            assert response.headers["content-type"] == REGISTRY_MEDIA_TYPE
             assert response.headers["retry-after"] == "1"
         for path in (f"/v1/topics/{topic}", "/v1/topics", "/console/topics", "/console/login"):
             response = cut_off.get(path)
@@ -69,7 +69,7 @@ def test_a_cut_off_broker_refuses_every_route_that_reads_its_own_state(cluster):
         for path in ("/health/live", "/openapi.json", "/console/static/console.css"):
             assert cut_off.get(path).status_code == 200
         own_paths = cut_off.get("/none").text.partition("known paths: ")[2].strip().split(", ")
-        assert [NEEDS_CONFIRMATION[section_of(path)] for path in own_paths] == [False] * len(
+        assert [NEEDS_CONFIRMATION[path_section(path)] for path in own_paths] == [False] * len(
             own_paths
         )
         assert metric(cut_off, 'ottla_broker_confirmation{state="isolated"}') == 1

@@ -289,7 +289,7 @@ def test_topics_are_adopted_from_stray_folders_without_any_copy(tmp_path: Path) 
             (directory / COPY_NAME).unlink()
             for folder in [*directory.iterdir()]:
                 if (parsed := names.parse_folder(folder.name)) is not None:
-                    stray = names.retired_name(*parsed, bytes(16), names.STRAY_ENDING)
+                    stray = names.retired_name(*parsed, bytes(16), names.STRAY_FOLDER_SUFFIX)
                     folder.rename(directory / stray)
             for index in range(PARTITIONS):  # a client has created the topic again
                 folder = directory / names.folder_name("orders", index)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from broker.coordinators.groups import records as group_records
 from broker.coordinators.groups.requests import FetchRequest as OffsetFetch
 from broker.coordinators.groups.stored import OffsetRecord
-from broker.coordinators.runtime.topic_settings import OFFSETS
+from broker.coordinators.runtime.topic_settings import OFFSETS_TOPIC
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.record.batch import Record
@@ -36,7 +36,7 @@ class Audit:
 
     async def run(self) -> None:
         partition = self._partition
-        if partition.topic == OFFSETS and partition.is_leader:
+        if partition.topic == OFFSETS_TOPIC and partition.is_leader:
             await self._check_offsets()
         if is_compacted(self._ledger):
             await self._check_table()

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from broker.coordinators.runtime.topic_settings import OFFSETS, TRANSACTIONS
+from broker.coordinators.runtime.topic_settings import OFFSETS_TOPIC, TRANSACTIONS_TOPIC
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import Uuid
 from ottla.record.batch import HEADER_SIZE, MAGIC, BatchHeader, crc_matches, read_header
@@ -32,7 +32,7 @@ class Stored(NamedTuple):
 
 
 def is_compacted(ledger: PartitionLedger) -> bool:
-    return ledger.name.startswith((TABLE, OFFSETS, TRANSACTIONS))
+    return ledger.name.startswith((TABLE, OFFSETS_TOPIC, TRANSACTIONS_TOPIC))
 
 
 class AgeingLedger(Ledger):
@@ -55,7 +55,7 @@ class AgeingLedger(Ledger):
 
     def _forget_coordinators_sequences(self, key: Key, _: bytes) -> None:
         """A group coordinator writes sequence 0 in every batch of a transaction, as in Kafka."""
-        if (ledger := self.partitions[key]).name.startswith(OFFSETS):
+        if (ledger := self.partitions[key]).name.startswith(OFFSETS_TOPIC):
             ledger.sequences.clear()
 
     def original(self, ledger: PartitionLedger, data: bytes) -> Batch | None:

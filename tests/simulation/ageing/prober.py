@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from broker.coordinators.groups.requests import CommitRequest, OffsetToCommit
-from broker.coordinators.runtime.topic_settings import OFFSETS
+from broker.coordinators.runtime.topic_settings import OFFSETS_TOPIC
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages.offset_fetch_request import OffsetFetchRequest, OffsetFetchRequestTopic
 from tests.simulation.archive.node import call
@@ -41,7 +41,7 @@ class GroupProber(Prober):
 
     def __init__(self, world: AgeingWorld) -> None:
         super().__init__(world)
-        self._offsets = world.oracle.state.topic_ids[OFFSETS], 0
+        self._offsets = world.oracle.state.topic_ids[OFFSETS_TOPIC], 0
         self._commits: list[_Commit] = []
         """By the committed offset."""
         self._newest: int | None = None

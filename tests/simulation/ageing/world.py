@@ -219,7 +219,7 @@ class AgeingWorld(ArchiveWorld, ShareWorld):
 
     async def _open_transaction(self, key: Key, node: AgeingNode) -> str | None:
         """An abandoned transaction ends at its time-out. Its marker renews its producer's age."""
-        if key[0] != self.oracle.state.topic_ids[topic_settings.TRANSACTIONS]:
+        if key[0] != self.oracle.state.topic_ids[topic_settings.TRANSACTIONS_TOPIC]:
             return None
         for listed in await node.transactions.list_transactions():
             if (await node.transactions.describe(listed.transactional_id)).partitions:

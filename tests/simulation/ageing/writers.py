@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from broker.coordinators.groups.requests import CommitRequest, OffsetToCommit
-from broker.coordinators.runtime.topic_settings import OFFSETS, TRANSACTIONS
+from broker.coordinators.runtime.topic_settings import OFFSETS_TOPIC, TRANSACTIONS_TOPIC
 from broker.coordinators.transactions.records import TRANSACTION_VERSION_2
 from broker.coordinators.transactions.requests import ProducerIdentity
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -49,15 +49,15 @@ class Writer:
     async def commit_offset(self) -> None:
         request = self._commit_request()
         if self._chance.random() < self._world.ageing.tombstone_share:
-            await self._on_leader(OFFSETS, lambda node: node.groups.delete(request.group_id))
+            await self._on_leader(OFFSETS_TOPIC, lambda node: node.groups.delete(request.group_id))
         else:
-            await self._on_leader(OFFSETS, lambda node: node.groups.commit(request))
+            await self._on_leader(OFFSETS_TOPIC, lambda node: node.groups.commit(request))
 
     async def transact(self) -> None:
         """A producer has several transactions, so that a lost marker joins two of them."""
         name = f"{self._name}-{self._world.loop.now:.0f}"
         identity = await self._on_leader(
-            TRANSACTIONS,
+            TRANSACTIONS_TOPIC,
             lambda node: node.transactions.init_producer_id(name, _TRANSACTION_MS, None),
         )
         for _ in range(self._chance.randint(1, 4)):
@@ -66,11 +66,11 @@ class Writer:
 
     async def _transaction(self, name: str, identity: ProducerIdentity) -> ProducerIdentity:
         chance = self._chance
-        places = [(TABLE, 0), (chance.choice((BACKED_UP, TIERED, OFFSETS)), 0)]
+        places = [(TABLE, 0), (chance.choice((BACKED_UP, TIERED, OFFSETS_TOPIC)), 0)]
         is_commit = chance.random() < self._world.ageing.commit_share
         await asyncio.sleep(0.05)  # for the markers of the transaction before
         await self._on_leader(
-            TRANSACTIONS,
+            TRANSACTIONS_TOPIC,
             lambda node: node.transactions.add_partitions(
                 name, identity, places, client_version=TRANSACTION_VERSION_2
             ),
@@ -79,7 +79,7 @@ class Writer:
             await self._on_leader(topic, self._transactional_write(topic, identity))
         await asyncio.sleep(chance.uniform(0, 0.6))
         return await self._on_leader(
-            TRANSACTIONS,
+            TRANSACTIONS_TOPIC,
             lambda node: node.transactions.end(
                 name, identity, is_commit=is_commit, client_version=TRANSACTION_VERSION_2
             ),
@@ -97,7 +97,7 @@ class Writer:
             ended = self._world.ledger.marker_epochs.get(identity.producer_id, 0)
             if ended > identity.producer_epoch:
                 raise ProtocolError(ErrorCode.INVALID_TXN_STATE)
-            if topic == OFFSETS:
+            if topic == OFFSETS_TOPIC:
                 return node.groups.commit_in_transaction(request, **producer)
             return _append(topic, batch, node)
 

@@ -20,7 +20,7 @@ from controller.settings import ControllerSettings
 from ottla.core.clock import ClusterTime
 from ottla.core.errors import ProtocolError
 from ottla.record.build import build_batch
-from storage.archive.layout import owner_of
+from storage.archive.layout import cluster_id_of_key
 from tests.simulation.archive.node import ArchiveNode, call
 from tests.simulation.archive.settings import BACKED_UP, TIERED, ArchivePlan
 from tests.simulation.broker_node import CLUSTER_ID, Known
@@ -115,7 +115,7 @@ class Cluster:
 
     @property
     def history_id(self) -> str:
-        return owner_of(self.past.manifests[-1]) if self.past.manifests else CLUSTER_ID
+        return cluster_id_of_key(self.past.manifests[-1]) if self.past.manifests else CLUSTER_ID
 
     def _apply(self, entry: Entry) -> None:
         for record in decide(self.state, entry.index, Command.FromString(entry.command)).records:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from storage.archive import layout
-from storage.archive.layout import owner_of
+from storage.archive.layout import cluster_id_of_key
 from storage.generated.archive_pb2 import Head, Location, Manifest, Page, Topic
 from tests.simulation.archive.settings import TIERED
 from tests.simulation.records import batches_in
@@ -87,7 +87,7 @@ class HistoryOracle:
         now_s = self._world.loop.now
         self._sent_s.setdefault(key, now_s)
         self._world.note(cluster.name, "sends %s %s", operation, key)
-        history_id = owner_of(key.removeprefix(layout.MEMBERS_PREFIX))
+        history_id = cluster_id_of_key(key.removeprefix(layout.MEMBERS_PREFIX))
         if "/pins/" in key and operation == "delete":
             self._note_freed_pin(cluster, key.rpartition("/")[2])
         if "/pins/" in key or self.owns(cluster, history_id):
@@ -108,7 +108,7 @@ class HistoryOracle:
         found = Counter({topic.name: self._check_topic(new, topic) for topic in manifest.topics})
         if ends - found and any(p.manifest_key == key and not p.lacks for p in manifest.points):
             self._fail(f"the point {key} ends at {found}, but {ends} was acknowledged before")
-        self._world.counts["histories: taken over"] += owner_of(key) != cluster.history_id
+        self._world.counts["histories: taken over"] += cluster_id_of_key(key) != cluster.history_id
         self.committed.setdefault(key, new)
         past.manifests.append(key)
 
@@ -199,13 +199,13 @@ class HistoryOracle:
     def _note_deletion(self, key: str) -> None:
         self._world.counts["histories: objects deleted"] += 1
         for point in self._promised():
-            history_id = owner_of(point)
+            history_id = cluster_id_of_key(point)
             head = layout.head_key(history_id, self._latest(history_id).manifest.generation)
             if key in self.committed[point].objects or key in (head, layout.member_key(history_id)):
                 self._fail(f"the object {key} is deleted, but the point {point} has not expired")
 
     def _note_head(self, key: str) -> None:
-        history_id, new, promises = owner_of(key), self.committed[key], self.promises
+        history_id, new, promises = cluster_id_of_key(key), self.committed[key], self.promises
         manifest, plan, world = new.manifest, new.cluster.plan, self._world
         (rivals := self._rivals[history_id, manifest.generation]).add(key)
         world.counts["histories: heads written twice"] += len(rivals) > 1
@@ -230,7 +230,7 @@ class HistoryOracle:
         found = {p.manifest_key for p in (*manifest.points, *manifest.deletions.expired_points)}
         for key in self._promised():
             point = self.committed[key]
-            if owner_of(key) != history_id:
+            if cluster_id_of_key(key) != history_id:
                 continue
             if key in found:
                 if missing := [
@@ -246,7 +246,7 @@ class HistoryOracle:
         now_s, found, newer = self._world.loop.now + ROUNDING_S, [], Counter()
         retired = {*filter(self._is_retired, self.promises.latest)}
         for key, end_s in reversed(self.promises.points.items()):
-            point, history_id = self.committed[key], owner_of(key)
+            point, history_id = self.committed[key], cluster_id_of_key(key)
             is_complete = any(
                 one.manifest_key == key and not one.lacks for one in point.manifest.points[-1:]
             )

@@ -72,7 +72,7 @@ class RoutingClient:
         session = self._sessions[host] = Session(f"{self.name}/{number}", "PLAINTEXT")
         session.number = number
         session.end = lambda *_: self._on_closed(host, session)
-        session.has_left = lambda: self._sessions.get(host) is not session
+        session.has_client_disconnected = lambda: self._sessions.get(host) is not session
         return session
 
     def _on_closed(self, host: str, session: Session) -> None:

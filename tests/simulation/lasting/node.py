@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 
 from broker.api.discovery.peer_check import DIAL_MS_MAX, PeerCheck
 from broker.api.handlers import create_topics
-from broker.api.handlers.calls.confirmation import serve_reads
+from broker.api.handlers.calls.confirmation import allow_reads_while_isolated
 from broker.api.handlers.librdkafka import AwaitedOffsets
 from broker.api.handlers.spec import EncodedResponse, HandlerSpec
 from broker.api.security.session import Session
 from broker.control.requests import NewTopic
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
 from broker.coordinators.groups.settings import GroupSettings
-from broker.coordinators.transactions.admission import Admissions
+from broker.coordinators.transactions.admission import TransactionVerifier
 from broker.coordinators.transactions.channel import TransactionChannel
 from broker.coordinators.transactions.marker_writer import MarkerWriter
 from broker.coordinators.transactions.service import TransactionService
@@ -24,7 +24,7 @@ from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
 from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
 from broker.shares.delivery.settings import DeadLetterSettings, ShareSettings
-from broker.shares.lazy import Shares
+from broker.shares.lazy import LazyShareLeader
 from broker.shares.state.client import ShareStateClient
 from broker.shares.state.settings import ShareStateSettings
 from broker.shares.state.share_coordinator import ShareCoordinator
@@ -96,7 +96,7 @@ class LastingNode(BrokerNode):
             )
         )
         services.peers = PeerCheck(self.broker_id, cache, services.departures, self._dial, clock)
-        services.metadata_turns = SharedTurns()
+        services.metadata_request_pacer = SharedTurns()
         services.awaited_offsets = AwaitedOffsets()
         self._add_groups(tasks)
         self._add_transactions(tasks)
@@ -146,7 +146,7 @@ class LastingNode(BrokerNode):
             self.process,
             node_id=self.broker_id,
         )
-        services.admissions = Admissions(channel, verifies=True)
+        services.admissions = TransactionVerifier(channel, verifies=True)
         self.transaction_service = TransactionService(
             self.broker_id, self.cluster_id, markers, services.transactions
         )
@@ -164,7 +164,7 @@ class LastingNode(BrokerNode):
         transport = SimpleNamespace(call=self.call_share_coordinator)
         states = ShareStateClient(self.broker_id, self.share_coordinator, transport, clock)
         letters = DeadLetterWriter(self.broker_id, *parts, None, DeadLetterSettings(), clock)
-        shares = self._services.shares = Shares(
+        shares = self._services.shares = LazyShareLeader(
             self.replicas, self.cache, states, letters, ShareSettings(), clock
         )
         tasks.create_task(self.share_coordinator.run())
@@ -203,7 +203,7 @@ class LastingNode(BrokerNode):
         session = Session("", "PLAINTEXT")
         context = SimpleNamespace(services=self._services, session=session, validate_only=False)
         try:
-            await serve_reads(context, None)
+            await allow_reads_while_isolated(context, None)
         except ProtocolError as error:
             return str(error)
         return ""

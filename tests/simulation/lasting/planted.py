@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from broker.api.discovery.departures import DEAD_MS_MAX, Departures
+from broker.api.discovery.departures import PRESUMED_DEAD_MS_MAX, Departures
 from broker.api.handlers import metadata
 from broker.confirmation.verdict import Verdict
 from broker.replication.state import isr_change
@@ -13,7 +13,7 @@ from tests.simulation.lasting.stories import STORIES
 from tests.simulation.planted import Planted
 from tests.simulation.planted_patches import Patch
 
-_refer_to_others = metadata.refer_to_others
+_refer_to_others = metadata.refer_client_to_other_brokers
 _is_contradicted = Verdict._is_contradicted
 
 
@@ -30,7 +30,7 @@ def _distrust_newer_metadata(verdict, partition):
 
 
 def _renew_verdict(departures, broker_id, broker_epoch, now_ms):
-    departures._dead[broker_id] = (broker_epoch, now_ms + DEAD_MS_MAX)
+    departures._dead[broker_id] = (broker_epoch, now_ms + PRESUMED_DEAD_MS_MAX)
 
 
 LASTING_PLANTED = (
@@ -50,7 +50,7 @@ LASTING_PLANTED = (
         "Metadata omits a broker that serves",
         "Metadata lists the responding broker if it serves any partition",
         "one replica",
-        lambda: (metadata, "refer_to_others", _list_only_others),
+        lambda: (metadata, "refer_client_to_other_brokers", _list_only_others),
     ),
     _planted(
         "any missed change stops a broker",

@@ -70,7 +70,7 @@ def read_stored(disks: Iterable[Disk], key: Key) -> set[Receipt]:
             if (
                 disk.is_dir(folder)
                 and name.partition(".")[0].endswith(f"-{index}")
-                and not name.endswith(names.DELETE_ENDING)
+                and not name.endswith(names.DELETE_FOLDER_SUFFIX)
                 and marks.read_partition_metadata(disk, folder) == topic_id
             ):
                 found |= _read_folder(disk, folder)

@@ -64,7 +64,7 @@ def _unknown_logs_set_aside() -> list[Patch]:
 
     return [
         (folder_cleanup, "folder_status_of", folder_status_of),
-        (service, "check_data_is_known", _nothing),
+        (service, "check_logs_match_metadata", _nothing),
         *_backup_accepted(),
     ]
 

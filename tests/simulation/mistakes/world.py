@@ -132,7 +132,7 @@ class MistakeWorld(World):
     async def _check_records(self) -> None:
         for disk in self.disks:
             for name in disk.listdir(FOLDER):
-                if name.endswith(names.STRAY_ENDING):
+                if name.endswith(names.STRAY_FOLDER_SUFFIX):
                     raise Violation(f"broker {disk.broker_id} set a log aside as {name}")
         for key, ledger in [*self.ledger.partitions.items()]:
             missing = await self.operator.process.spawn(self._not_served(key))

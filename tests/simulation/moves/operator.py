@@ -86,7 +86,7 @@ class Operator:
         text = json.dumps(Arguments(**arguments), default=as_json)
         result = await self._send(
             f"{action} {arguments}",
-            lambda client: client.voters.call_mover(
+            lambda client: client.voters.call_replica_mover(
                 action, text, validate_only=is_trial, timeout_ms=CALL_MS
             ),
         )

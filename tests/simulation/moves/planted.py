@@ -20,14 +20,16 @@ from tests.simulation.planted_patches import Patch
 def _completion_without_proof() -> list[Patch]:
     """A move ends once its target is in sync, as in Kafka."""
     real = elections.ElectionRules.of
-    return [(elections.ElectionRules, "of", lambda *a: replace(real(*a), needs_proof=False))]
+    return [
+        (elections.ElectionRules, "of", lambda *a: replace(real(*a), verifies_before_removal=False))
+    ]
 
 
 def _cancellation_without_proof() -> list[Patch]:
     real = reassignment_commands.with_reassignment
 
     def reassigned(before: Any, target: Any, electorate: Any, rules: Any, *rest: Any) -> Any:
-        rules = replace(rules, needs_proof=target != before.original_replicas)
+        rules = replace(rules, verifies_before_removal=target != before.original_replicas)
         return real(before, target, electorate, rules, *rest)
 
     return [(reassignment_commands, "with_reassignment", reassigned)]

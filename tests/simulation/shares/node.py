@@ -9,7 +9,7 @@ from broker.api.handlers import share_acknowledge, share_fetch
 from broker.api.security.session import Session
 from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
 from broker.shares.delivery.settings import DeadLetterSettings, ShareSettings
-from broker.shares.lazy import Shares
+from broker.shares.lazy import LazyShareLeader
 from broker.shares.state.client import ShareStateClient
 from broker.shares.state.interfaces import ShareKey, ShareState
 from broker.shares.state.settings import ShareStateSettings
@@ -99,7 +99,9 @@ class ShareNode(BrokerNode):
             delivery_count_limit=group.delivery_count_limit,
             record_locks=group.record_locks,
         )
-        self._services.shares = Shares(replicas, cache, states, self._letters, limits, clock)
+        self._services.shares = LazyShareLeader(
+            replicas, cache, states, self._letters, limits, clock
+        )
         self._connections: dict[tuple[str, int], Session] = {}
         self._latest: dict[str, int] = {}
         self._served: set[tuple[str, int]] = set()
@@ -142,7 +144,7 @@ class ShareNode(BrokerNode):
         if session is None:
             return None
         is_fetch = isinstance(request, ShareFetchRequest)
-        session.has_left = lambda: (member_id, connection) not in self._connections
+        session.has_client_disconnected = lambda: (member_id, connection) not in self._connections
         spec = (share_fetch if is_fetch else share_acknowledge).HANDLER
         response = await self.handle(spec, _VERSION, session, request)
         if response is None:

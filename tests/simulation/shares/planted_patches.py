@@ -13,7 +13,7 @@ from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
 from broker.shares.delivery.machine import DeadLetter, ShareMachine
 from broker.shares.delivery.partition import SharePartition
 from broker.shares.delivery.poll import PendingFetch
-from broker.shares.delivery.runs import FINISHED_STATES, Run
+from broker.shares.delivery.runs import FINISHED_STATES, OffsetRun
 from broker.shares.delivery.sessions import ShareSessions
 from broker.shares.delivery.stored_state import OnStored, StoredState
 from broker.shares.state import transitions
@@ -93,7 +93,7 @@ def start_passes_locked_records() -> list[Patch]:
 
 
 def limit_changed(by: int) -> list[Patch]:
-    def release(real: Any, self: ShareMachine, run: Run, rules: Any) -> None:
+    def release(real: Any, self: ShareMachine, run: OffsetRun, rules: Any) -> None:
         real(self, run, replace(rules, delivery_count_limit=rules.delivery_count_limit + by))
 
     return _around(ShareMachine, "_release", release)

@@ -43,7 +43,7 @@ class FakeHost:
         )
         self.pool = BufferPool(4)
         self.account = NodeAccount(limits.node_requests_max, limits.node_bytes_max)
-        self.guests = NodeAccount(limits.node_requests_max, limits.guest_bytes_max)
+        self.guests = NodeAccount(limits.node_requests_max, limits.unauthenticated_bytes_max)
         self.unsent = UnsentResponses(MemoryBudget())
         self.clock = ManualClock()
         self.socket_buffers = SocketBuffers(limits, MemoryBudget(), self.clock)

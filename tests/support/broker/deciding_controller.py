@@ -6,8 +6,8 @@ import random
 
 from broker.control.commands import CommandOutcome
 from broker.control.metadata_cache import MetadataCache
-from controller.decisions.additions import Proposer
-from controller.decisions.commands import add_to_command, apply, check_bounds
+from controller.decisions.additions import ProposalContext
+from controller.decisions.commands import apply, check_bounds, fill_in_command
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.settings import ControllerSettings
@@ -28,7 +28,7 @@ class DecidingController:
         self.commands: list[pb.Command] = []
         self.repeat = False
         self.clock = ManualClock()
-        self.proposer = Proposer(
+        self.proposer = ProposalContext(
             ControllerSettings(1, CLUSTER), self.clock, random.Random(1), lambda command: True
         )
         self.tell()
@@ -45,7 +45,7 @@ class DecidingController:
         done_if: ErrorCode | None = None,
     ) -> CommandOutcome:
         check_bounds(command)
-        add_to_command(command, self.proposer)
+        fill_in_command(command, self.proposer)
         self.commands.append(pb.Command.FromString(command.SerializeToString()))
         command.controller_epoch = 1
         attempts = 2 if self.repeat else 1

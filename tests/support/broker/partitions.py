@@ -10,7 +10,7 @@ from typing import Any
 
 from broker.control.metadata_cache import MetadataCache
 from broker.replication.compaction import CompactionContext
-from broker.replication.feed import TailBudget
+from broker.replication.feed import BatchCacheBudget
 from broker.replication.follower.followed_partition import FollowedPartition
 from broker.replication.follower.follower_session import FollowerSession
 from broker.replication.interfaces import LeadershipChange
@@ -86,7 +86,7 @@ class Host:
         self.clock = ManualClock()
         self.vfs = MemoryVfs()
         self.logs = make_logs(node_id, self.vfs, self.clock, paths=paths)
-        self.tail_budget = TailBudget(1 << 20)
+        self.tail_budget = BatchCacheBudget(1 << 20)
         self.remote_tier = NoRemoteTier(MetadataCache())
         self.compaction = CompactionContext(MetadataCache(), self.clock, 60_000)
         self.proposals: list[IsrChange] = []
@@ -98,7 +98,7 @@ class Host:
         self.sends_placeholders = True
         self.delay = DiskDelay()
         self.watched: list[Partition] = []
-        self.due_checks: dict[Partition, None] = {}
+        self.replicas_due_for_check: dict[Partition, None] = {}
 
     @property
     def level(self) -> int:

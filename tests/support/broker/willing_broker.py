@@ -39,7 +39,7 @@ from broker.coordinators.transactions.requests import ProducerIdentity, Transact
 from broker.coordinators.transactions.states import TransactionState
 from broker.shares.groups.records import CurrentAssignment, StoredMember
 from broker.shares.groups.requests import DescribeShareGroup, ShareGroupDescription
-from broker.shares.lazy import Shares
+from broker.shares.lazy import LazyShareLeader
 from broker.shares.state.interfaces import ShareKey, ShareState
 from controller.generated import control_pb2 as pb
 from controller.metadata.rules import METADATA_VERSION_FEATURE
@@ -133,7 +133,7 @@ def make_willing(fake_broker: FakeBroker, forwarded: list[str] | None = None) ->
     fake_broker.state.features[METADATA_VERSION_FEATURE] = Level.LATEST
     fake_broker.metadata.subscribe = lambda listener: None
     no_dead_letters: Any = SimpleNamespace(is_enabled=lambda group_id: False)
-    services.shares = Shares(
+    services.shares = LazyShareLeader(
         services.replicas,
         services.metadata,
         services.share_states,

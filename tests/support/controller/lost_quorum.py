@@ -59,4 +59,4 @@ def write_log(
 
 
 def stray(topic: str, partition: int, number: int = 0) -> str:
-    return names.retired_name(topic, partition, bytes([number] * 16), names.STRAY_ENDING)
+    return names.retired_name(topic, partition, bytes([number] * 16), names.STRAY_FOLDER_SUFFIX)

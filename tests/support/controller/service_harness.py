@@ -50,7 +50,7 @@ class Harness:
             1,
             CLUSTER,
             num_partitions=3,
-            brokers_wait_ms=60_000,
+            broker_apply_wait_ms=60_000,
             lease_ms=60_000,
             token_check_ms=token_check_ms,
         )

@@ -11,7 +11,7 @@ from broker.coordinators.groups.consumer.requests import ConsumerHeartbeat
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.machine import GroupMachine
 from broker.coordinators.groups.modern.records import TopicPartitions
-from broker.coordinators.runtime.machine import Ticket
+from broker.coordinators.runtime.machine import RequestTicket
 from ottla.protocol.messages.consumer_protocol_subscription import (
     ConsumerProtocolSubscription,
     TopicPartition,
@@ -61,7 +61,7 @@ class ConsumerDriver(GroupDriver):
         assignor: str | None = None,
         rebalance_timeout_ms: int = 10_000,
         hidden: Container[str] = (),
-    ) -> Ticket:
+    ) -> RequestTicket:
         """A heartbeat; what is not said is what a joining, or staying, client says.
 
         The client may not describe the topics in `hidden`.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from broker.coordinators.runtime.machine import DecisionTime, Ticket, Turn
+from broker.coordinators.runtime.machine import DecisionTime, RequestTicket, Turn
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 
 Record = tuple[str, int]
@@ -14,8 +14,8 @@ class CountingMachine:
     def __init__(self) -> None:
         self.counts: dict[str, int] = {}
         self.pending: dict[int, list[Record]] = {}
-        self.parked: list[Ticket] = []
-        self.abandoned: list[Ticket] = []
+        self.parked: list[RequestTicket] = []
+        self.abandoned: list[RequestTicket] = []
         self.loaded_at: DecisionTime | None = None
         self.deadline_ms: int | None = None
         self.deadlines_seen: list[int] = []
@@ -45,7 +45,7 @@ class CountingMachine:
     def loaded(self, moment: DecisionTime) -> None:
         self.loaded_at = moment
 
-    def abandon(self, ticket: Ticket, turn: Turn[Record]) -> None:
+    def abandon(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
         self.abandoned.append(ticket)
 
     def next_deadline(self) -> int | None:
@@ -60,7 +60,9 @@ class CountingMachine:
 
     # ---- requests
 
-    def add(self, ticket: Ticket, turn: Turn[Record], name: str = "a", times: int = 1) -> None:
+    def add(
+        self, ticket: RequestTicket, turn: Turn[Record], name: str = "a", times: int = 1
+    ) -> None:
         count = self.counts.get(name, 0)
         for _ in range(times):
             count += 1
@@ -68,24 +70,24 @@ class CountingMachine:
         turn.respond(ticket, count)
 
     def add_in_transaction(
-        self, ticket: Ticket, turn: Turn[Record], name: str, producer: tuple[int, int]
+        self, ticket: RequestTicket, turn: Turn[Record], name: str, producer: tuple[int, int]
     ) -> None:
         turn.producer = producer
         self.add(ticket, turn, name)
 
-    def read(self, ticket: Ticket, turn: Turn[Record], name: str = "a") -> None:
+    def read(self, ticket: RequestTicket, turn: Turn[Record], name: str = "a") -> None:
         turn.respond(ticket, self.counts.get(name, 0))
 
-    def refuse(self, ticket: Ticket, turn: Turn[Record]) -> None:
+    def refuse(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
         raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID)
 
-    def fail(self, ticket: Ticket, turn: Turn[Record]) -> None:
+    def fail(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
         raise KeyError("a bug")
 
-    def park(self, ticket: Ticket, turn: Turn[Record]) -> None:
+    def park(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
         self.parked.append(ticket)
 
-    def release(self, ticket: Ticket, turn: Turn[Record]) -> None:
+    def release(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
         for parked in self.parked:
             turn.respond(parked, "released")
         self.parked.clear()

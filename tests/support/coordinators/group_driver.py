@@ -23,7 +23,7 @@ from broker.coordinators.groups.requests import (
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.latest_records import LatestRecords
-from broker.coordinators.runtime.machine import DecisionTime, Ticket, Turn
+from broker.coordinators.runtime.machine import DecisionTime, RequestTicket, Turn
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
@@ -49,7 +49,7 @@ class GroupDriver:
         self.settings = settings
         self.clock = ManualClock(now_ms=1_000)
         self.log: list[tuple[bytes, bytes | None]] = []
-        self.responses: dict[Ticket, object] = {}
+        self.responses: dict[RequestTicket, object] = {}
         self.notes: list[str] = []
         self._tickets = itertools.count(1)
         self.machine = self.new_machine()
@@ -78,7 +78,7 @@ class GroupDriver:
     def replayed(self) -> GroupMachine:
         """A machine that has loaded the log as the runtime does."""
         machine = self.new_machine()
-        latest = LatestRecords(records.KEYS_WITH_HISTORY)
+        latest = LatestRecords(records.KEY_PREFIXES_KEEPING_OLD_VALUES)
         if self.log:
             latest.add(bytes(build_batch([(key, value, (), 0) for key, value in self.log])), 0)
         for _, key, value, _ in latest.entries():
@@ -90,7 +90,9 @@ class GroupDriver:
 
     # ---- requests
 
-    def decide(self, decide: Callable[[GroupMachine, Ticket, Turn[Record]], None]) -> Ticket:
+    def decide(
+        self, decide: Callable[[GroupMachine, RequestTicket, Turn[Record]], None]
+    ) -> RequestTicket:
         """Run one decision; the ticket under which its response will be."""
         ticket = next(self._tickets)
         turn: Turn[Record] = Turn(self.moment)
@@ -115,18 +117,18 @@ class GroupDriver:
         self.notes += turn.notes
         self.carried_out()
 
-    def response(self, ticket: Ticket) -> Any:
+    def response(self, ticket: RequestTicket) -> Any:
         return self.responses.get(ticket, PENDING)
 
-    def error(self, ticket: Ticket) -> ErrorCode:
+    def error(self, ticket: RequestTicket) -> ErrorCode:
         response = self.response(ticket)
         assert isinstance(response, ProtocolError), response
         return response.code
 
-    def is_pending(self, ticket: Ticket) -> bool:
+    def is_pending(self, ticket: RequestTicket) -> bool:
         return ticket not in self.responses
 
-    def abandon(self, ticket: Ticket) -> None:
+    def abandon(self, ticket: RequestTicket) -> None:
         turn: Turn[Record] = Turn(self.moment)
         self.machine.abandon(ticket, turn)
         self._carry_out(turn)
@@ -150,7 +152,7 @@ class GroupDriver:
 
     # ---- short forms
 
-    def join(self, member_id: str = "", **fields: Any) -> Ticket:
+    def join(self, member_id: str = "", **fields: Any) -> RequestTicket:
         request = join_request(member_id, **fields)
         return self.decide(lambda m, ticket, turn: m.join(request, ticket, turn))
 
@@ -160,16 +162,18 @@ class GroupDriver:
         generation: int,
         assignments: dict[str, bytes] | None = None,
         **fields: Any,
-    ) -> Ticket:
+    ) -> RequestTicket:
         fields = {"instance_id": None, "protocol_type": None, "protocol": None} | fields
         request = SyncRequest(GROUP, generation, member_id, assignments=assignments or {}, **fields)
         return self.decide(lambda m, ticket, turn: m.sync(request, ticket, turn))
 
-    def heartbeat(self, member_id: str, generation: int, instance_id: str | None = None) -> Ticket:
+    def heartbeat(
+        self, member_id: str, generation: int, instance_id: str | None = None
+    ) -> RequestTicket:
         request = HeartbeatRequest(GROUP, generation, member_id, instance_id)
         return self.decide(lambda m, ticket, turn: m.heartbeat(request, ticket, turn))
 
-    def leave(self, *members: LeavingMember) -> Ticket:
+    def leave(self, *members: LeavingMember) -> RequestTicket:
         request = LeaveRequest(GROUP, members)
         return self.decide(lambda m, ticket, turn: m.leave(request, ticket, turn))
 
@@ -181,7 +185,7 @@ class GroupDriver:
         group_id: str = GROUP,
         instance_id: str | None = None,
         retention_ms: int | None = None,
-    ) -> Ticket:
+    ) -> RequestTicket:
         request = CommitRequest(group_id, member_id, instance_id, generation, offsets, retention_ms)
         return self.decide(lambda m, ticket, turn: m.commit(request, ticket, turn))
 

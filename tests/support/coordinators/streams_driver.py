@@ -8,7 +8,7 @@ from typing import Any, cast
 from broker.coordinators.groups.kind import KindRequest, TopicsView
 from broker.coordinators.groups.machine import GroupMachine
 from broker.coordinators.groups.settings import GroupSettings
-from broker.coordinators.groups.streams.endpoints import EndpointRow
+from broker.coordinators.groups.streams.endpoints import MemberEndpointPartitions
 from broker.coordinators.groups.streams.group import StreamsGroup
 from broker.coordinators.groups.streams.requests import StreamsHeartbeat
 from broker.coordinators.groups.streams.topology import (
@@ -98,7 +98,7 @@ class Thread:
         self.member_id = member_id
         self.member_epoch = self.endpoint_epoch = 0
         self.owned = self.assigned = NO_TASKS
-        self.endpoints: tuple[EndpointRow, ...] = ()
+        self.endpoints: tuple[MemberEndpointPartitions, ...] = ()
 
     def tasks(self, role: bool = ACTIVE) -> set[Task]:
         return {task for task, its_role in self.assigned if its_role == role}

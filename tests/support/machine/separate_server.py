@@ -13,7 +13,7 @@ def hide_server(monkeypatch, home):
     monkeypatch.setattr(installation, "server_folder", lambda: None)
     for name in ("_search_server_python", "_python_at"):
         monkeypatch.setattr(separate_server, name, getattr(separate_server, name).__wrapped__)
-    for name in (separate_server.VARIABLE, "PIPX_HOME", "UV_TOOL_DIR", "XDG_DATA_HOME"):
+    for name in (separate_server.SERVER_PATH_VARIABLE, "PIPX_HOME", "UV_TOOL_DIR", "XDG_DATA_HOME"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("HOME", str(home))
     monkeypatch.setenv("PATH", str(home / "bin"))

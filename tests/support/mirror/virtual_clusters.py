@@ -26,8 +26,8 @@ from broker.control.commands import CommandOutcome
 from broker.control.metadata_cache import MetadataCache
 from broker.mirror.source import Source
 from broker.server.broker import Broker
-from controller.decisions.additions import Proposer
-from controller.decisions.commands import add_to_command, apply, check_bounds
+from controller.decisions.additions import ProposalContext
+from controller.decisions.commands import apply, check_bounds, fill_in_command
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import ClusterState
@@ -138,7 +138,7 @@ class Site:
             offsets_topic_num_partitions=1,
             offsets_topic_replication_factor=1,
         )
-        self._proposer = Proposer(settings.controller, self.clock, random.Random(name), bool)
+        self._proposer = ProposalContext(settings.controller, self.clock, random.Random(name), bool)
         logs = make_logs(1, MemoryVfs(), self.clock)
         self.broker = broker = Broker(settings, logs, self._cache, self.clock, SimpleNamespace())
         broker.services.confirmation = None  # no controller runs
@@ -183,7 +183,7 @@ class Site:
             return self._decide(command)
 
         check_bounds(command)
-        add_to_command(command, self._proposer)
+        fill_in_command(command, self._proposer)
         result = await asyncio.ensure_future(decide())
         await asyncio.sleep(0.005)
         return CommandOutcome(control_pb2.ExecuteResponse(offset=self._index, result=result), False)

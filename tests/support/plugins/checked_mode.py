@@ -23,7 +23,7 @@ def is_checked(path):
 def pytest_configure(config):
     """All nodes of a run have one mode, since they are forked from one process."""
     paths = [os.path.abspath(Path(config.invocation_params.dir, one)) for one in config.args]
-    os.environ[checked.VARIABLE] = "1" if all(map(is_checked, paths)) else "0"
+    os.environ[checked.CHECKED_MODE_VARIABLE] = "1" if all(map(is_checked, paths)) else "0"
 
 
 @pytest.hookimpl(tryfirst=True)

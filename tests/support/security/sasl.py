@@ -9,7 +9,7 @@ from typing import Any
 import scramp
 
 from broker.api.security.sasl.credentials import Credentials, TokenCredentials
-from broker.api.security.sasl.exchange import Challenge, Exchange, Proof
+from broker.api.security.sasl.exchange import Challenge, Exchange, VerifiedIdentity
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.state import Record, ScramCredentialChanged
 from ottla.core.security.scram import ScramCredential, ScramMechanism, new_salt, salted_password
@@ -42,17 +42,17 @@ def credentials(
     return Credentials(metadata(passwords), tokens)
 
 
-def converse(exchange: Exchange, client: Any, *, extensions: str = "") -> Proof:
+def converse(exchange: Exchange, client: Any, *, extensions: str = "") -> VerifiedIdentity:
     """Run a SCRAM exchange between `exchange` and a client of scramp."""
 
-    async def run() -> Proof:
+    async def run() -> VerifiedIdentity:
         first = client.get_client_first() + extensions
         client.client_first_bare += extensions
         challenge = await exchange.step(first.encode())
         assert isinstance(challenge, Challenge)
         client.set_server_first(challenge.token.decode())
         proof = await exchange.step(client.get_client_final().encode())
-        assert isinstance(proof, Proof)
+        assert isinstance(proof, VerifiedIdentity)
         client.set_server_final(proof.token.decode())
         return proof
 

@@ -11,7 +11,7 @@ from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataDelta
 from broker.shares.delivery.settings import ShareSettings
-from broker.shares.lazy import Shares
+from broker.shares.lazy import LazyShareLeader
 from broker.shares.state.interfaces import ShareKey, ShareState
 from broker.shares.state.operations import Operation, OperationKind, complete_future
 from controller.metadata.rules import METADATA_VERSION_FEATURE
@@ -89,7 +89,7 @@ class ShareBroker:
         self._listeners: list[Any] = []
         fake_broker.metadata.subscribe = self._listeners.append
         fake_broker.state.features[METADATA_VERSION_FEATURE] = Level.LATEST
-        fake_broker.services.shares = Shares(
+        fake_broker.services.shares = LazyShareLeader(
             fake_broker,
             fake_broker.metadata,
             self.states,

@@ -8,11 +8,11 @@ from typing import Any
 from broker.coordinators.runtime.machine import DecisionTime, Turn
 from broker.shares.state.interfaces import ShareKey
 from broker.shares.state.machine import ShareStateMachine
-from broker.shares.state.operations import Operation, Outcome, Submitter, complete_future
+from broker.shares.state.operations import Operation, OperationSubmitter, Outcome, complete_future
 from broker.shares.state.records import Record
 
 
-class MemoryShareStates(Submitter):
+class MemoryShareStates(OperationSubmitter):
     """Its futures are done at once."""
 
     def __init__(self, updates_per_snapshot: int = 500) -> None:

@@ -9,7 +9,7 @@ from ottla.record.batch import iter_headers, iter_records
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
 from storage.compaction.cleaner import clean
-from storage.compaction.compactor import Compactor, RunJob
+from storage.compaction.compactor import Compactor, JobRunner
 from storage.compaction.job import CompactionJob, Outcome
 from storage.config import LogConfig
 from storage.log.log import Log
@@ -27,7 +27,7 @@ COMPACTED = LogConfig(
 )
 
 
-def runs_here(vfs: Vfs) -> RunJob:
+def runs_here(vfs: Vfs) -> JobRunner:
     """Runs jobs on `vfs`, in the process of the test."""
 
     async def run(job: CompactionJob) -> AsyncGenerator[Outcome, None]:

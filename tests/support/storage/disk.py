@@ -93,7 +93,7 @@ class HeldWriter(DirectoryWriter):
     def submit(self, log) -> None:
         pass
 
-    def write_if_alone(self) -> bool:
+    def write_now_if_single_append(self) -> bool:
         return False
 
 

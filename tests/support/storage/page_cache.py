@@ -44,7 +44,7 @@ def cold_at_first(look_up, misses=2):
         if not misses:
             return look_up(*arguments, **keywords)
         misses -= 1
-        assert not page_cache.this_thread.may_wait, "the event loop waits for the disk"
+        assert not page_cache.thread_state.may_wait, "the event loop waits for the disk"
         raise NotCached(file, 0, 1)
 
     return cold

@@ -10,7 +10,7 @@ from ottla.record.build import build_batch, empty_batch, pack_batch
 from ottla.record.compression import Compression, compress
 from ottla.record.control import end_transaction_batch
 from storage import names
-from storage.compaction.job import CompactionJob, LastBatch, Source
+from storage.compaction.job import CompactionJob, LastBatch, SourceSegment
 from storage.segments.checksums import RunningChecksums
 from storage.segments.saved_offsets import OffsetsWriter
 from storage.segments.transaction_index import AbortedTransaction
@@ -137,7 +137,9 @@ def stored_job(
             path = path_of(base_offset, names.CHECKSUMS_SUFFIX)
             write_all(vfs.open(path, OpenMode.CREATE_NEW), sums.blocks.encode())
         digest = None if checksums == "none" else sums.digest
-        sources.append(Source(base_offset, headers[-1].next_offset, sums.size, digest, has_blocks))
+        sources.append(
+            SourceSegment(base_offset, headers[-1].next_offset, sums.size, digest, has_blocks)
+        )
         base_offset = headers[-1].next_offset
     return vfs, CompactionJob(
         folder=FOLDER,

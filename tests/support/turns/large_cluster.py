@@ -13,8 +13,8 @@ from broker.api.security.authorizer import AclAuthorizer
 from broker.api.security.session import ANONYMOUS
 from broker.control.client import ControllerClient
 from broker.control.commands import CommandOutcome
-from controller.decisions.additions import Proposer
-from controller.decisions.commands import add_to_command, apply, check_bounds
+from controller.decisions.additions import ProposalContext
+from controller.decisions.commands import apply, check_bounds, fill_in_command
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import AclAdded, PartitionMetadata, TopicMetadata
@@ -116,8 +116,8 @@ class LargeCluster:
             nodes=[],
         ), False
 
-    def _decide(self, command: pb.Command, proposer: Proposer) -> pb.Result:
-        add_to_command(command, proposer)
+    def _decide(self, command: pb.Command, proposer: ProposalContext) -> pb.Result:
+        fill_in_command(command, proposer)
         command.controller_epoch = 1
         self._controller.cluster.index += 1
         return apply(self.state, self._controller.cluster.index, command).result

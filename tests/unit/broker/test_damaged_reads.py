@@ -10,7 +10,7 @@ import pytest
 from broker.api.handlers import fetch
 from broker.archive.uploads import uploader
 from broker.coordinators.runtime import loading
-from broker.coordinators.runtime.runtime import LOADS_MAX, CoordinatorRuntime
+from broker.coordinators.runtime.runtime import CONCURRENT_LOADS_MAX, CoordinatorRuntime
 from broker.generated import archiving_pb2 as pb
 from broker.replication.leader.cold_reads import ColdReads
 from broker.shares.delivery import reading
@@ -20,7 +20,7 @@ from storage.archive.manifests import read_location
 from storage.damage.log_damage import READER_WAIT_MS
 from storage.failing_work import REPORT_AFTER_MS
 from storage.generated.archive_pb2 import Partition as Archived
-from storage.segments.slices import FRESH_MS, LogSlice
+from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS, LogSlice
 from tests.support.archive.tiered_broker import TieredBroker, settled, write
 from tests.support.broker.damaged_replica import DamagedBatchOf
 from tests.support.coordinators.counting_machine import CountingMachine
@@ -94,7 +94,7 @@ async def test_the_tail_is_not_checked_and_a_waiting_fetch_checks_once(monkeypat
     checks = []
     monkeypatch.setattr(fetch, "check_slice", lambda found: checks.append(found) or found)
     await broker.fetch(0)
-    broker.host.clock.advance(FRESH_MS + 1)
+    broker.host.clock.advance(UNCHECKED_AFTER_APPEND_MS + 1)
     waiting = broker.begin_fetch(0, min_bytes=3_000)
     while not waiting.done():
         write(broker.fake_broker.partitions["topic", 0], 1)
@@ -105,7 +105,7 @@ async def test_the_tail_is_not_checked_and_a_waiting_fetch_checks_once(monkeypat
 @in_loop
 async def test_a_slow_check_leaves_further_partitions_to_the_next_fetch(monkeypatch):
     broker, _, _ = filled(3)
-    broker.host.clock.advance(FRESH_MS + 1)
+    broker.host.clock.advance(UNCHECKED_AFTER_APPEND_MS + 1)
     monkeypatch.setattr(fetch, "_CHECKED_BYTES_MIN", 1)
     monkeypatch.setattr(
         fetch, "check_slice", lambda one: broker.fake_broker.clock.advance(200) or one
@@ -144,8 +144,8 @@ async def test_a_share_group_neither_delivers_nor_skips_a_damaged_batch(field, b
 @in_loop
 async def test_a_share_fetch_checks_a_bounded_number_of_bytes():
     broker = ShareBroker()
-    write(broker.replicas[0], 6, size=reading.CHECKED_BYTES_MAX // 4)
-    broker.host.clock.advance(FRESH_MS + 1)
+    write(broker.replicas[0], 6, size=reading.DAMAGE_CHECK_BYTES_MAX // 4)
+    broker.host.clock.advance(UNCHECKED_AFTER_APPEND_MS + 1)
     assert await Worker(broker).take() == [(0, 3, 1)]
 
 
@@ -154,7 +154,10 @@ async def test_a_share_fetch_checks_a_bounded_number_of_bytes():
 async def test_damaged_coordinators_wait_and_let_others_load(is_compacted, monkeypatch):
     monkeypatch.setattr(loading, "REPAIR_WAIT_MS", 1)
     broker = TieredBroker()
-    clock, replicas = broker.host.clock, [broker.partition({}, n) for n in range(LOADS_MAX + 1)]
+    clock, replicas = (
+        broker.host.clock,
+        [broker.partition({}, n) for n in range(CONCURRENT_LOADS_MAX + 1)],
+    )
     runtime = CoordinatorRuntime(
         "topic", lambda _: CountingMachine(), replicas.__getitem__, clock, is_compacted=is_compacted
     )
@@ -164,8 +167,10 @@ async def test_damaged_coordinators_wait_and_let_others_load(is_compacted, monke
         runtime.on_leadership(index, 0, True)
     damage = [DamagedBatchOf(replica.log, 1) for replica in replicas[:-1]]
     running = asyncio.create_task(runtime.run())
-    await async_wait_until(lambda: runtime.machines() and runtime.load_failures >= LOADS_MAX)
-    assert runtime.machines() == (runtime.machine_at(LOADS_MAX),)
+    await async_wait_until(
+        lambda: runtime.machines() and runtime.load_failures >= CONCURRENT_LOADS_MAX
+    )
+    assert runtime.machines() == (runtime.machine_at(CONCURRENT_LOADS_MAX),)
     await damage[0].repair()
     await damage[1].give_up()
     clock.advance(READER_WAIT_MS)

@@ -8,7 +8,7 @@ import pytest
 
 from broker.api.fetching.sessions import FetchedPartition, FetchSessionCache
 from broker.api.network.accounts import NodeAccount
-from broker.api.network.eviction import GUARANTEED_GUESTS, EvictionPolicy
+from broker.api.network.eviction import GUARANTEED_UNAUTHENTICATED_CONNECTIONS, EvictionPolicy
 from broker.api.security.sasl.credentials import KeyDeriver
 from broker.api.security.sasl.exchange import AuthenticationUnavailable
 from broker.http.connection_slots import ConnectionSlots
@@ -31,13 +31,13 @@ def test_strangers_take_few_connections_from_users_and_then_displace_each_other(
     displaced = []
     for number in range(500):
         displaced.append(policy.evict_for("10.0.0.9"))
-        policy.add_guest(("stranger", number), "10.0.0.9")
+        policy.add_unauthenticated(("stranger", number), "10.0.0.9")
         if number == 100:
-            policy.add_guest("logs in", "10.0.0.7")
-    assert displaced[:GUARANTEED_GUESTS] == [
-        ("user", number) for number in range(GUARANTEED_GUESTS)
+            policy.add_unauthenticated("logs in", "10.0.0.7")
+    assert displaced[:GUARANTEED_UNAUTHENTICATED_CONNECTIONS] == [
+        ("user", number) for number in range(GUARANTEED_UNAUTHENTICATED_CONNECTIONS)
     ]
-    assert {one[0] for one in displaced[GUARANTEED_GUESTS:]} == {"stranger"}
+    assert {one[0] for one in displaced[GUARANTEED_UNAUTHENTICATED_CONNECTIONS:]} == {"stranger"}
 
 
 def test_large_frames_that_never_arrive_leave_bytes_for_others():
@@ -67,10 +67,10 @@ def test_a_busy_connection_of_the_site_yields_only_to_another_owner():
     for number in range(10):
         slot = slots.add("proxy")
         slot.is_idle, slot.end = lambda: False, lambda number=number: ended.append(number)
-        assert slots.enter_site(slot, 10)
+        assert slots.try_move_to_site(slot, 10)
         slots.assign(slot, "10.0.0.9" if number else "User:bob")
-    assert not slots.enter_site(slots.add("10.0.0.9"), 10)
-    assert slots.enter_site(slots.add("proxy"), 10)
+    assert not slots.try_move_to_site(slots.add("10.0.0.9"), 10)
+    assert slots.try_move_to_site(slots.add("proxy"), 10)
     assert ended == [1]
 
 

@@ -1,6 +1,6 @@
 import pytest
 
-from broker.api.network.cut_offs import reason_to_end
+from broker.api.network.cut_offs import reason_to_close_connection
 from broker.api.security.session import Session
 from broker.archive.notes import Notes
 from broker.archive.points import cluster_settings
@@ -70,7 +70,7 @@ def test_a_cut_off_ends_each_token_whose_secret_the_user_can_read(state, by_snap
     def ends(user, *, by_token):
         session = Session("1", "SAFE")
         session.authenticate(f"User:{user}", "SCRAM-SHA-512", None, by_token=by_token)
-        return reason_to_end(session, deltas[0]) is not None
+        return reason_to_close_connection(session, deltas[0]) is not None
 
     users = ("alice", "bob", "carol", "dave")
     assert [ends(user, by_token=True) for user in users] == [True, True, True, False]

@@ -22,7 +22,7 @@ def test_the_functions_of_a_row_take_the_message_of_their_command(kind: str) -> 
     hints = list(get_type_hints(row.decide).values())
     assert hints == [
         ClusterState,
-        *([CommandPosition] if row.by_position else []),
+        *([CommandPosition] if row.depends_on_log_position else []),
         message,
         Decision,
     ]

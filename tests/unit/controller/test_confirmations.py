@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from controller.active.confirmations import (
-    DURATION_MS_MAX,
+    CONFIRMATION_DURATION_MS_MAX,
     HANDOVER_RECENT_MS,
     Confirmations,
     Heartbeat,
@@ -43,8 +43,10 @@ def test_a_new_active_controller_delays_the_recent_handovers_of_its_predecessor(
     confirmations.on_handover(5, offset=8, now_ms=0)
     confirmations.on_handover(6, offset=9, now_ms=HANDOVER_RECENT_MS)
     confirmations.on_active([5, 6], now_ms=HANDOVER_RECENT_MS)
-    assert confirmations.waiting_handovers(HANDOVER_RECENT_MS + DURATION_MS_MAX - 1) == {6: 9}
-    assert confirmations.waiting_handovers(HANDOVER_RECENT_MS + DURATION_MS_MAX) == {}
+    assert confirmations.waiting_handovers(
+        HANDOVER_RECENT_MS + CONFIRMATION_DURATION_MS_MAX - 1
+    ) == {6: 9}
+    assert confirmations.waiting_handovers(HANDOVER_RECENT_MS + CONFIRMATION_DURATION_MS_MAX) == {}
 
 
 class Broker:
@@ -108,7 +110,7 @@ async def test_a_handover_from_a_silent_leader_waits_until_its_confirmation_has_
     async with running_service() as harness:
         _, new = await confirmed_brokers(harness)
         offset = await hand_over(harness)
-        harness.clock.advance(DURATION_MS_MAX - 1)
+        harness.clock.advance(CONFIRMATION_DURATION_MS_MAX - 1)
         assert await new.received() == []
         harness.clock.advance(1)
         assert (await new.received())[0].offset == offset
@@ -145,6 +147,6 @@ async def test_a_creation_is_acknowledged_only_when_no_confirmed_broker_can_deny
         creation = asyncio.create_task(harness.execute(wait=True, create_topics=new_topic("u")))
         await other.beat(applied_offset=(await other.received())[-1].offset)
         assert not creation.done()
-        harness.clock.advance(DURATION_MS_MAX)
+        harness.clock.advance(CONFIRMATION_DURATION_MS_MAX)
         await other.received()
         assert creation.done()

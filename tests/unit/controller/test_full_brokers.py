@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from controller.decisions.additions import Proposer
-from controller.decisions.commands import add_to_command
+from controller.decisions.additions import ProposalContext
+from controller.decisions.commands import fill_in_command
 from controller.generated import metadata_pb2 as pb
 from controller.settings import ControllerSettings
 from ottla.core.clock import ManualClock
@@ -51,10 +51,10 @@ def test_a_broker_that_is_full_at_the_first_use_becomes_a_coordinator_later():
 @pytest.mark.parametrize("level", [29, 30])
 def test_the_metadata_log_names_full_brokers_and_mount_points_only_from_level_30_on(level):
     settings, clock = ControllerSettings(1, CLUSTER), ManualClock()
-    proposer = Proposer(settings, clock, random.Random(1), bool, lambda: level, lambda: [4])
+    proposer = ProposalContext(settings, clock, random.Random(1), bool, lambda: level, lambda: [4])
     for kind in ("create_topics", "create_partitions", "follow_topics"):
-        add_to_command(command := pb.Command(**{kind: {}}), proposer)
+        fill_in_command(command := pb.Command(**{kind: {}}), proposer)
         assert [*getattr(command, kind).full_broker_ids] == [4] * (level == 30)
     command = pb.Command(register_broker={"directories": [{"path": "/a", "mount_point": "/"}]})
-    add_to_command(command, proposer)
+    fill_in_command(command, proposer)
     assert bool(command.register_broker.directories[0].ListFields()) == (level == 30)

@@ -6,7 +6,7 @@ import logging
 
 import pytest
 
-from controller.callers import WARN_SECONDS, WARNINGS_MAX, RefusalLog
+from controller.callers import WARNING_INTERVAL_SECONDS, WARNINGS_MAX, RefusalLog
 
 
 def test_each_fault_is_logged_once_a_minute(caplog: pytest.LogCaptureFixture) -> None:
@@ -15,7 +15,7 @@ def test_each_fault_is_logged_once_a_minute(caplog: pytest.LogCaptureFixture) ->
     for port in range(3):
         log.warn(f"host:{port}", "no certificate")
     assert caplog.messages == ["a call from host:0 is refused: no certificate"]
-    now[0] = WARN_SECONDS
+    now[0] = WARNING_INTERVAL_SECONDS
     log.warn("host:9", "no certificate")
     assert len(caplog.messages) == 2
 

@@ -9,8 +9,8 @@ from controller.active.registrations import (
     REPORTED_AFTER_MS,
     REPORTED_FOR_MS,
     RefusedRegistrations,
-    check_data_is_known,
     check_id_is_free,
+    check_logs_match_metadata,
 )
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -71,7 +71,7 @@ def test_a_quorum_must_know_the_directories_or_the_topics(brokers, command, topi
     if topic_ids is None:
         topic_ids = [cluster.topic("t", [1]).topic_id]
     with refused_if(fault, fault):
-        check_data_is_known(cluster.state, cluster.index, command, topic_ids)
+        check_logs_match_metadata(cluster.state, cluster.index, command, topic_ids)
 
 
 def test_a_refusal_is_reported_if_it_lasts_and_for_a_limited_time():

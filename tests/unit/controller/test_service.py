@@ -57,7 +57,7 @@ def test_an_answer_waits_for_the_brokers_that_live() -> None:
             answer = await asked
             assert answer.offset == change.offset
             # A broker that does not answer holds nobody up for long.
-            harness.service._settings = replace(harness.service._settings, brokers_wait_ms=1)
+            harness.service._settings = replace(harness.service._settings, broker_apply_wait_ms=1)
             late = await harness.execute(wait=True, create_topics=new_topic("u"))
             assert late.error_code == 0
             assert late.offset > answer.offset

@@ -3,10 +3,10 @@ from __future__ import annotations
 import pytest
 
 from controller.active.succession import (
-    PAUSE_MS_MAX,
-    PAUSE_RESET_MS,
-    SEARCH_MS,
-    SEARCHES_MAX,
+    HANDOVER_BACKOFF_MS_MAX,
+    HANDOVER_BACKOFF_RESET_MS,
+    REPEATED_SEARCH_WINDOW_MS,
+    SEARCHING_BROKERS_MAX,
     SearchingBrokers,
     SuccessorChooser,
 )
@@ -72,7 +72,7 @@ def test_handovers_back_off_and_are_prompt_again_after_a_quiet_time() -> None:
         return [s for s in range(first, end) if successor_id(succession, {2: {2, 3}}, 1000 * s)]
 
     assert handover_seconds(0, 200) == [0, 2, 6, 14, 30, 62, 126, 190]
-    later = 190 + (PAUSE_MS_MAX + PAUSE_RESET_MS) // 1000
+    later = 190 + (HANDOVER_BACKOFF_MS_MAX + HANDOVER_BACKOFF_RESET_MS) // 1000
     assert handover_seconds(later, later + 3) == [later, later + 2]
 
 
@@ -89,15 +89,15 @@ def test_a_broker_searches_only_while_it_repeats_its_request() -> None:
     searches.note(2, 0)
     searches.note(2, 100)
     assert searches.broker_ids(100) == {2}
-    searches.note(1, SEARCH_MS)
-    assert searches.broker_ids(100 + SEARCH_MS) == set()
+    searches.note(1, REPEATED_SEARCH_WINDOW_MS)
+    assert searches.broker_ids(100 + REPEATED_SEARCH_WINDOW_MS) == set()
 
 
 def test_the_number_of_searches_is_bounded() -> None:
     searches = SearchingBrokers()
-    for broker_id in [*range(2 * SEARCHES_MAX)] * 2:
+    for broker_id in [*range(2 * SEARCHING_BROKERS_MAX)] * 2:
         searches.note(broker_id, 0)
-    assert len(searches.broker_ids(0)) == SEARCHES_MAX
+    assert len(searches.broker_ids(0)) == SEARCHING_BROKERS_MAX
 
 
 def test_a_report_travels_with_a_response_and_expires_at_both_ends() -> None:

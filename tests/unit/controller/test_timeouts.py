@@ -1,10 +1,10 @@
 from __future__ import annotations
 
-from controller.timeouts import DELAY_MARGIN_FACTOR, HALF_LIFE_MS, UsualDelay
+from controller.timeouts import DELAY_MARGIN_FACTOR, HALF_LIFE_MS, PeerDelayEstimator
 
 
-def after(*delays_ms: int) -> UsualDelay:
-    delay = UsualDelay()
+def after(*delays_ms: int) -> PeerDelayEstimator:
+    delay = PeerDelayEstimator()
     for delay_ms in delays_ms:
         delay.note(delay_ms, 0)
     return delay

@@ -33,8 +33,8 @@ def test_other_folders_are_no_logs(name: str) -> None:
 
 
 def test_a_retired_folder_fits_a_file_name_and_is_no_log() -> None:
-    short = names.retired_name("t", 3, bytes(16), names.DELETE_ENDING)
+    short = names.retired_name("t", 3, bytes(16), names.DELETE_FOLDER_SUFFIX)
     assert short == "t-3." + "0" * 32 + "-delete"
-    long = names.retired_name("x" * 249, 2**31 - 1, bytes(16), names.STRAY_ENDING)
+    long = names.retired_name("x" * 249, 2**31 - 1, bytes(16), names.STRAY_FOLDER_SUFFIX)
     assert len(long) == 255
     assert names.parse_folder(short) is names.parse_folder(long) is None

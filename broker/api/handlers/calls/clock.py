@@ -14,7 +14,7 @@ from ottla.protocol.calls.clock import ClockStatus
 CONFIRM_MS_MAX: Final = 10_000
 
 
-async def confirm(context: CallContext, arguments: NoArguments) -> ClockStatus:
+async def confirm_clock_jump(context: CallContext, arguments: NoArguments) -> ClockStatus:
     """Ask the controller to accept the jump, if there is one. Return the status from before."""
     services = context.services
     clock = cluster_clock_of(services.clock)
@@ -25,4 +25,4 @@ async def confirm(context: CallContext, arguments: NoArguments) -> ClockStatus:
     return ClockStatus(*time)
 
 
-HANDLERS = (CallHandler(table.CLOCK_CONFIRM, confirm),)
+HANDLERS = (CallHandler(table.CLOCK_CONFIRM, confirm_clock_jump),)

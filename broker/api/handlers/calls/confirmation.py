@@ -26,7 +26,9 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 
-async def serve_reads(context: CallContext, arguments: NoArguments) -> IsolationStatus:
+async def allow_reads_while_isolated(
+    context: CallContext, arguments: NoArguments
+) -> IsolationStatus:
     """Let an isolated broker serve reads, and return its status before the change.
 
     A broker that is not confirmed first waits for the other nodes to respond.
@@ -83,4 +85,4 @@ def _refusal_reason(broker_id: int, verdict: Verdict | None, state: ClusterState
     return ""
 
 
-HANDLERS = (CallHandler(table.CONFIRMATION_SERVE_READS, serve_reads),)
+HANDLERS = (CallHandler(table.CONFIRMATION_SERVE_READS, allow_reads_while_isolated),)

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from broker.api.security.session import Session
 
 
-async def check_hidden(context: CallContext, question: HiddenQuestion) -> bool:
+async def report_whether_acls_hide_entries(context: CallContext, question: HiddenQuestion) -> bool:
     return await run_coroutine(has_hidden_entries(context.services, context.session, question))
 
 
@@ -82,4 +82,4 @@ async def has_hidden_entries(
     return not all(map(describe_permission(kind).covers, paced(names)))
 
 
-HANDLERS = (CallHandler(table.HIDDEN_CHECK, check_hidden),)
+HANDLERS = (CallHandler(table.HIDDEN_CHECK, report_whether_acls_hide_entries),)

@@ -47,7 +47,7 @@ async def call_mirror(context: CallContext, parsed: object) -> object:
     call = AdminCall(
         arguments,
         is_trial=context.validate_only,
-        may_see=visible.covers,
+        may_see_topic=visible.covers,
         may_see_group=Permission(services.authorizer, session, _DESCRIBE_GROUP).covers,
         shown=visible.text,
     )

@@ -19,7 +19,7 @@ from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.visible_topics import DESCRIBE_TOPIC, VisibleTopics
 from controller.decisions.broker_commands import check_unregistration
-from controller.decisions.set_aside_commands import folder_text, needed_folders
+from controller.decisions.set_aside_commands import folder_text, folders_not_given_up
 from controller.metadata.rules import level_fault
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
@@ -43,7 +43,7 @@ async def call_mover(context: CallContext, arguments: Arguments) -> object:
     topics = services.metadata.state.topic_ids
     visible = VisibleTopics(services.authorizer, session, topics, DESCRIBE_TOPIC)
     if action == Action.HOLDINGS:
-        return await _describe_holdings(services, visible, arguments.broker_id)
+        return await _describe_replicas_on_broker(services, visible, arguments.broker_id)
     try:
         result = await _ask_controller(services, action, arguments, context.validate_only)
     except ProtocolError as error:
@@ -66,7 +66,7 @@ async def _ask_controller(
     if (fault := level_fault(services.metadata.state, Level.GOALS, "this needs")) is not None:
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     text = await compute_in_thread(partial(json.dumps, arguments, default=as_json))
-    result = await services.controller.voters.call_mover(
+    result = await services.controller.voters.call_replica_mover(
         action, text, validate_only=is_dry_run, timeout_ms=CALL_MS_MAX
     )
     return json.loads(result)
@@ -88,7 +88,7 @@ def _mask_topics(visible: VisibleTopics, value: object, field: str = "") -> obje
             return value
 
 
-async def _describe_holdings(
+async def _describe_replicas_on_broker(
     services: BrokerServices, visible: VisibleTopics, broker_id: int | None
 ) -> Holdings:
     if broker_id is None:
@@ -100,10 +100,10 @@ async def _describe_holdings(
         await compute_in_thread(partial(check_unregistration, state, broker_id))
     except ProtocolError as error:
         refusal = visible.text(error.message or "")
-    return await Work(partial(_broker_holdings, state, visible, broker_id, refusal))
+    return await Work(partial(_replicas_on_broker, state, visible, broker_id, refusal))
 
 
-def _broker_holdings(
+def _replicas_on_broker(
     state: ClusterState, visible: VisibleTopics, broker_id: int, refusal: str | None
 ) -> Holdings:
     partitions = [
@@ -120,7 +120,7 @@ def _broker_holdings(
         deleted_topics=tuple(map(visible.name, paced(deleted))),
         refusal=refusal,
         set_aside=tuple(
-            visible.text(folder_text(folder)) for folder in needed_folders(state, broker_id)
+            visible.text(folder_text(folder)) for folder in folders_not_given_up(state, broker_id)
         ),
     )
 

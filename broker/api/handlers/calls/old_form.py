@@ -106,7 +106,7 @@ def _user_call(resource: AlterConfigsResource, validate_only: bool) -> OttlaCall
     )
 
 
-async def serve_in_old_form(
+async def serve_call_via_alter_configs(
     services: BrokerServices, session: Session, request: OttlaCallRequest, resource_name: str
 ) -> IncrementalAlterConfigsResponse:
     """Serve a call, and return its result or error in the error messages of the response.
@@ -175,7 +175,7 @@ def _entry(name: str, value: str, documentation: str) -> DescribeConfigsResource
     )
 
 
-async def describe_hidden(
+async def describe_whether_acls_hide_entries(
     services: BrokerServices, session: Session, resource: DescribeConfigsResource
 ) -> DescribeConfigsResponse:
     """Report whether ACLs hide entries of a list from the user (hidden.py)."""

@@ -52,7 +52,7 @@ async def call_scrubber(
         context.check_right(Access(Operation.DESCRIBE, ResourceType.TOPIC), topic)
     if action == Action.GIVE_UP:
         context.check_right(Access(Operation.DELETE, ResourceType.TOPIC), topic or "")
-        return await _give_up(repair, arguments, validate_only)
+        return await _give_up_damaged_range(repair, arguments, validate_only)
     match Action.STATUS if validate_only else action:
         case Action.START:
             scrubber.start(topic)
@@ -135,7 +135,7 @@ def _directory_status(
     )
 
 
-async def _give_up(
+async def _give_up_damaged_range(
     repair: RepairService, arguments: Arguments, validate_only: bool
 ) -> list[DamagedRange] | None:
     """Give up the damaged range that contains the offset, and return its lost parts.

@@ -171,13 +171,13 @@ def _new_credential(mechanism: ScramMechanism, value: str, iterations: int) -> S
 
 
 @cache
-def _derivations() -> KeyDeriver:
+def _key_deriver() -> KeyDeriver:
     """Return a separate password queue, so that password changes never delay a login."""
     return KeyDeriver(PASSWORDS_WAITING_MAX)
 
 
 async def _verify_password(services: BrokerServices, host: str, name: str, password: str) -> bool:
-    exchange = PlainExchange(Credentials(services.metadata), _derivations(), host)
+    exchange = PlainExchange(Credentials(services.metadata), _key_deriver(), host)
     is_right = True
     try:
         await exchange.step(f"\0{name}\0{password}".encode(errors="replace"))

@@ -7,7 +7,7 @@
     FAILED         nothing: the connection closes after the response
 
 SaslHandshake selects a mechanism, and leads to CHOSEN. The mechanism's `Exchange` then processes
-the client's tokens. When it succeeds, it returns a `Proof`, which is the verified identity, and the
+the client's tokens. When it succeeds, it returns a `VerifiedIdentity`, which is the verified identity, and the
 state becomes AUTHENTICATED. Every error leads to FAILED. The principal and the mechanism of a
 connection never change.
 
@@ -22,7 +22,12 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Final, Protocol
 
-from broker.api.security.sasl.exchange import AuthenticationFailed, Exchange, ExchangeFactory, Proof
+from broker.api.security.sasl.exchange import (
+    AuthenticationFailed,
+    Exchange,
+    ExchangeFactory,
+    VerifiedIdentity,
+)
 from broker.api.security.sasl.settings import SaslSettings
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
@@ -113,7 +118,7 @@ class Authentication:
     def __init__(self, listener: SaslListener, session: Identity) -> None:
         self.listener = listener
         self.state = State.NEW
-        self.proof: Proof | None = None
+        self.proof: VerifiedIdentity | None = None
         """The proof of the last successful authentication."""
         self.fault = ""
         """Why the authentication failed, for the log."""
@@ -194,7 +199,7 @@ class Authentication:
             self._fail("the client sent SaslAuthenticate without SaslHandshake")
         return None
 
-    def on_proof(self, proof: Proof, now_ms: int, timestamp_ms: int) -> int:
+    def on_identity_verified(self, proof: VerifiedIdentity, now_ms: int, timestamp_ms: int) -> int:
         """Accept the mechanism's proof, and return the session's lifetime in ms, or 0 if it is
         unlimited.
 

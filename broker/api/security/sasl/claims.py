@@ -1,6 +1,6 @@
 """Reads the user and the groups from the claims of a verified OAuth token. Pure.
 
-The result is a `Proof`, the verified identity of a client. Its groups are groups of users, to which
+The result is a `VerifiedIdentity`, the verified identity of a client. Its groups are groups of users, to which
 ACLs can refer. A DENY entry can apply to a group, so omitting a group could give the user more
 rights. A token is therefore refused if its groups cannot be read completely.
 """
@@ -12,7 +12,7 @@ import reprlib
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from broker.api.security.sasl.exchange import AuthenticationFailed, Proof
+from broker.api.security.sasl.exchange import AuthenticationFailed, VerifiedIdentity
 from broker.api.security.sasl.settings import SCOPE_CLAIM, OAuthSettings
 
 GROUPS_MAX: Final = 1_000
@@ -20,7 +20,7 @@ GROUPS_MAX: Final = 1_000
 _TIMESTAMP_SECONDS_MAX: Final = 253_402_300_799
 """The end of the year 9999, so that the lifetime of a session fits into its field."""
 _REFUSAL_MESSAGE: Final = "Authentication failed: the token is not valid for this broker"
-_EMAIL_FLAGS: Final = ("email_verified", "xms_edov")
+_EMAIL_VERIFIED_CLAIMS: Final = ("email_verified", "xms_edov")
 """The claims that report a verified email address. The first is from OpenID Connect Core, 5.1.
 Entra ID sends only the second.
 """
@@ -42,7 +42,7 @@ def loggable(value: object) -> str:
     return short.repr(value)[:300]
 
 
-def proof_of(claims: Mapping[str, Any], settings: OAuthSettings) -> Proof:
+def identity_from_claims(claims: Mapping[str, Any], settings: OAuthSettings) -> VerifiedIdentity:
     """Return the user and the groups of a token, with their prefixes.
 
     Raises AuthenticationFailed.
@@ -63,7 +63,7 @@ def proof_of(claims: Mapping[str, Any], settings: OAuthSettings) -> Proof:
         if group
     )
     expires_s = min(int(claims["exp"]), _TIMESTAMP_SECONDS_MAX) + settings.clock_skew_seconds
-    return Proof(
+    return VerifiedIdentity(
         f"User:{settings.name_prefix}{name}",
         expires_timestamp_ms=expires_s * 1000,
         groups=groups,
@@ -71,7 +71,7 @@ def proof_of(claims: Mapping[str, Any], settings: OAuthSettings) -> Proof:
     )
 
 
-def lacks_verification(claims: Mapping[str, Any], name_claim: str) -> bool:
+def lacks_email_or_phone_verification(claims: Mapping[str, Any], name_claim: str) -> bool:
     """Return whether the user's name is an email address or a phone number, and the claims do not
     state whether the provider has verified it.
     """
@@ -91,7 +91,7 @@ def with_user_info(
     merged = {**user_info, **claims}
     name = str(_claim(merged, name_claim)).lower()
     is_same_name = str(_claim(user_info, name_claim) or name).lower() == name
-    for flag in (f"{name_claim}_verified", *_EMAIL_FLAGS):
+    for flag in (f"{name_claim}_verified", *_EMAIL_VERIFIED_CLAIMS):
         in_token, in_user_info = _claim(claims, flag), _claim(user_info, flag)
         denies = in_user_info is not None and not _is_true(in_user_info)
         completes = in_token is None and is_same_name
@@ -127,7 +127,7 @@ def _verification_flags(claims: Mapping[str, Any], name_claim: str) -> dict[str,
     if _name_equals_email(claims, name_claim) or (
         _is_email_claim(name_claim) and "email" not in claims
     ):
-        paths += _EMAIL_FLAGS
+        paths += _EMAIL_VERIFIED_CLAIMS
     return {path: value for path in paths if (value := _claim(claims, path)) is not None}
 
 
@@ -188,7 +188,7 @@ def _claim(claims: Mapping[str, Any], path: str) -> Any:
 
 def _groups(claims: Mapping[str, Any], path: str, delimiter: str | None) -> Iterator[str]:
     found = _claim(claims, path)
-    if _is_incomplete(claims, path):
+    if _is_claim_stored_elsewhere(claims, path):
         raise token_error(
             f"the identity provider left the claim {path} out of the token, as Entra ID does for a "
             "user with many groups; let it send only the groups of this application, or use roles"
@@ -206,7 +206,7 @@ def _groups(claims: Mapping[str, Any], path: str, delimiter: str | None) -> Iter
     yield from map(str, found)
 
 
-def _is_incomplete(claims: Mapping[str, Any], path: str) -> bool:
+def _is_claim_stored_elsewhere(claims: Mapping[str, Any], path: str) -> bool:
     """Return whether the token only refers to another source of the claim (OpenID Connect Core,
     5.6.2).
     """

@@ -16,12 +16,12 @@ from broker.control.metadata_cache import MetadataCache
 from broker.ports.fair_share import FairShareBudget
 from ottla.core.security.scram import ScramCredential, ScramMechanism, salted_password
 
-DECOY_MODELS_MAX: Final = 16
+DECOY_TEMPLATES_MAX: Final = 16
 """A decoy, the fake credential of an unknown user, imitates one of this many oldest real
 credentials.
 """
-_DIGITS: Final = b"0123456789abcdefghijklmnopqrstuvwxyz"
-_DEFAULT_DECOY_MODEL: Final = (
+_SALT_ALPHABET: Final = b"0123456789abcdefghijklmnopqrstuvwxyz"
+_DEFAULT_DECOY_TEMPLATE: Final = (
     ScramMechanism.SCRAM_SHA_512,
     ScramCredential(bytes(16), b"", b"", 4096),
 )
@@ -65,7 +65,7 @@ class Credentials:
         self._secret = secrets.token_bytes()
 
     @property
-    def are_known(self) -> bool:
+    def has_metadata(self) -> bool:
         """Whether this node has received the cluster's metadata."""
         return self._cache.offset > 0
 
@@ -86,15 +86,15 @@ class Credentials:
             credential = self.user_credential(user, mechanism)
             if credential is not None:
                 return mechanism, credential
-        return self._decoy_model(self._decoy_seed(user))[0], None
+        return self._decoy_template(self._decoy_seed(user))[0], None
 
     def decoy(self, user: str, mechanism: ScramMechanism) -> ScramCredential:
         """Return a decoy credential for a user who does not exist."""
         seed = self._decoy_seed(user)
-        _, model = self._decoy_model(seed)
+        _, model = self._decoy_template(seed)
         salt = hashlib.shake_256(seed + bytes([mechanism])).digest(len(model.salt))
         if model.salt.isalnum():  # Kafka's tools write the salt as a number in base 36.
-            salt = bytes(_DIGITS[byte % len(_DIGITS)] for byte in salt)
+            salt = bytes(_SALT_ALPHABET[byte % len(_SALT_ALPHABET)] for byte in salt)
         key = secrets.token_bytes(mechanism.key_bytes)
         return ScramCredential(salt, key, key, model.iterations)
 
@@ -103,22 +103,22 @@ class Credentials:
         secret = self._secret if oldest is None else oldest.server_key
         return hmac.digest(secret, user.encode(), "sha256")
 
-    def _decoy_model(self, seed: bytes) -> tuple[ScramMechanism, ScramCredential]:
+    def _decoy_template(self, seed: bytes) -> tuple[ScramMechanism, ScramCredential]:
         """Return the real credential that a decoy resembles.
 
         The choice is reservoir sampling, driven by `seed`. Creating a user therefore changes the
         model of few or no decoys. A decoy that changed would reveal that its user does not exist.
         """
-        found = _DEFAULT_DECOY_MODEL
-        oldest = islice(self._cache.state.scram_credentials.items(), DECOY_MODELS_MAX)
+        found = _DEFAULT_DECOY_TEMPLATE
+        oldest = islice(self._cache.state.scram_credentials.items(), DECOY_TEMPLATES_MAX)
         for number, ((_, mechanism), credential) in enumerate(oldest, start=1):
             if seed[number] % number == 0:
                 found = mechanism, credential
         return found
 
 
-THREADS: Final = 2
-WAITING_MAX: Final = 512
+DERIVATION_THREADS: Final = 2
+QUEUED_PASSWORDS_MAX: Final = 512
 """The limit on queued passwords. At 16,384 iterations of SHA-512, the last waits about 4 s."""
 
 
@@ -132,10 +132,10 @@ class KeyDeriver:
     All listeners of a node share one instance.
     """
 
-    def __init__(self, waiting_max: int = WAITING_MAX) -> None:
+    def __init__(self, waiting_max: int = QUEUED_PASSWORDS_MAX) -> None:
         self._waiting = FairShareBudget(waiting_max)
         # The executor starts its threads when the first password arrives.
-        self._executor = ThreadPoolExecutor(THREADS, thread_name_prefix="passwords")
+        self._executor = ThreadPoolExecutor(DERIVATION_THREADS, thread_name_prefix="passwords")
 
     async def salted(
         self, mechanism: ScramMechanism, password: str, salt: bytes, iterations: int, host: str = ""

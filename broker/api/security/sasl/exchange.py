@@ -1,7 +1,7 @@
 """The interface of a SASL mechanism: one exchange of tokens for each authentication.
 
 A *token* is one SASL message of the client or the broker, unless it is called a delegation token.
-Each step of an `Exchange` returns either a `Challenge` for the client, or a `Proof`, which is the
+Each step of an `Exchange` returns either a `Challenge` for the client, or a `VerifiedIdentity`, which is the
 client's verified identity.
 """
 
@@ -22,7 +22,7 @@ class Challenge:
 
 
 @dataclass(frozen=True, slots=True)
-class Proof:
+class VerifiedIdentity:
     """The result of a successful authentication. `principal` has the form ``type:name``."""
 
     principal: str
@@ -64,7 +64,7 @@ class Exchange(Protocol):
     user: str
     """The name that the client claims. Empty until it is parsed, and for OAUTHBEARER."""
 
-    async def step(self, token: bytes) -> Challenge | Proof:
+    async def step(self, token: bytes) -> Challenge | VerifiedIdentity:
         """Check the client's next token.
 
         Raises AuthenticationFailed or AuthenticationUnavailable. After either error, it is not

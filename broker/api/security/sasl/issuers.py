@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 from broker.api.security.sasl.settings import OAuthSettings, is_file
 from broker.ports.addresses import is_loopback
 from broker.settings.declared import values
-from broker.settings.loading import load, with_values
+from broker.settings.loading import load, override_with_values
 from ottla.client.security import client_context
 from ottla.core.errors import ConfigError
 from ottla.core.text.text_files import read_text_file
@@ -66,7 +66,7 @@ def _read_issuer_file(path: str, first: OAuthSettings) -> OAuthSettings:
     shared = replace(first, keys_authority=None, issuer_files=(), allow_unsecured=False)
     if _NAME_PREFIX_SETTING in overrides:
         shared = replace(shared, groups_prefix=None)
-    return with_values(shared, overrides)
+    return override_with_values(shared, overrides)
 
 
 def check_oauth_settings(

@@ -24,8 +24,8 @@ from broker.api.security.sasl.settings import is_file
 from ottla import __version__
 from ottla.client.security import client_context
 
-BYTES_MAX: Final = 1024 * 1024
-SECONDS_MAX: Final = 10.0
+KEY_SET_BYTES_MAX: Final = 1024 * 1024
+FETCH_TIMEOUT_SECONDS: Final = 10.0
 """The time limit for one read of the key set, and for each step of that read."""
 USER_AGENT: Final = f"ottla/{__version__}"
 """The User-Agent header. Filters in front of identity providers refuse Python's default."""
@@ -44,7 +44,7 @@ _ALGORITHMS: Final = {
 Symmetric keys, such as HMAC keys, are ignored, because anyone who can read them can also sign
 tokens.
 """
-_PUBLIC_NUMBERS: Final = {"RSA": ("n", "e"), "EC": ("x", "y"), "OKP": ("x",)}
+_PUBLIC_FIELDS_BY_KEY_TYPE: Final = {"RSA": ("n", "e"), "EC": ("x", "y"), "OKP": ("x",)}
 _COORDINATE_BYTES: Final = {
     "P-256": 32,
     "P-384": 48,
@@ -88,7 +88,7 @@ def read_keys(source: str, authority: str | None = None) -> Keys:
     """
     if is_file(source):
         with open(file_path(source), "rb") as file:
-            return parse_keys(file.read(BYTES_MAX + 1))
+            return parse_keys(file.read(KEY_SET_BYTES_MAX + 1))
     try:
         return parse_keys(_fetch(source, authority))
     except HTTPException as error:
@@ -96,7 +96,7 @@ def read_keys(source: str, authority: str | None = None) -> Keys:
 
 
 def _fetch(source: str, authority: str | None) -> bytes:
-    deadline_s = time.monotonic() + SECONDS_MAX
+    deadline_s = time.monotonic() + FETCH_TIMEOUT_SECONDS
     context = client_context(authority or None)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the authority may be an intermediate
     opener = urllib.request.build_opener(
@@ -104,13 +104,13 @@ def _fetch(source: str, authority: str | None) -> bytes:
     )
     opener.addheaders = list(_HEADERS.items())
     body = bytearray()
-    with opener.open(source, timeout=SECONDS_MAX) as response:
+    with opener.open(source, timeout=FETCH_TIMEOUT_SECONDS) as response:
         while chunk := response.read1(_CHUNK_BYTES):
             body += chunk
-            if len(body) > BYTES_MAX:
+            if len(body) > KEY_SET_BYTES_MAX:
                 break
             if time.monotonic() > deadline_s:
-                raise TimeoutError(f"it did not arrive within {SECONDS_MAX:.0f} s")
+                raise TimeoutError(f"it did not arrive within {FETCH_TIMEOUT_SECONDS:.0f} s")
     return bytes(body)
 
 
@@ -123,8 +123,8 @@ def file_path(source: str) -> str:
 
 def parse_keys(text: bytes) -> Keys:
     """Return the usable keys of a key set. Raises ValueError if there are none."""
-    if len(text) > BYTES_MAX:
-        raise ValueError(f"it is larger than {BYTES_MAX} bytes")
+    if len(text) > KEY_SET_BYTES_MAX:
+        raise ValueError(f"it is larger than {KEY_SET_BYTES_MAX} bytes")
     try:
         entries = json.loads(text)["keys"]
     except (ValueError, KeyError, TypeError, RecursionError):
@@ -155,7 +155,7 @@ def parse_keys(text: bytes) -> Keys:
 def _public_key(entry: Mapping[str, Any]) -> jwk.Key:
     """Import only the public numbers of an entry, which may also have private or unusual fields."""
     public = {name: entry[name] for name in ("kty", "crv") if name in entry}
-    for name in _PUBLIC_NUMBERS[entry["kty"]]:
+    for name in _PUBLIC_FIELDS_BY_KEY_TYPE[entry["kty"]]:
         # Some providers use padding or standard base64 instead of base64url. joserfc refuses both.
         text = str.encode(entry[name]).replace(b"-", b"+").replace(b"_", b"/")
         number = base64.b64decode(text + b"=" * (-len(text) % 4))

@@ -28,7 +28,7 @@ class Mechanisms:
 
     def __init__(self, credentials: Credentials) -> None:
         self._credentials = credentials
-        self._derivations = KeyDeriver()
+        self._key_deriver = KeyDeriver()
         self._keys: dict[OAuthSettings, TokenKeys] = {}
 
     @property
@@ -45,7 +45,7 @@ class Mechanisms:
             case "PLAIN":
                 from broker.api.security.sasl.plain import PlainExchange
 
-                return partial(PlainExchange, self._credentials, self._derivations)
+                return partial(PlainExchange, self._credentials, self._key_deriver)
             case "OAUTHBEARER":
                 from broker.api.security.sasl.oauthbearer import (
                     BearerTokenValidator,

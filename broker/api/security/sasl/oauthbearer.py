@@ -2,7 +2,7 @@
 
     n,,^Aauth=Bearer token^Akey=value^A^A        ^A is the byte 1; pairs are optional
 
-On success, the broker's response is empty, and the exchange returns a `Proof`, the client's
+On success, the broker's response is empty, and the exchange returns a `VerifiedIdentity`, the client's
 verified identity. For a token that is not valid, RFC 7628 has one more step, in which the broker
 describes the error. Kafka's protocol has its own fields for errors, so that step is left out.
 """
@@ -13,8 +13,13 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from broker.api.security.sasl.claims import check_scopes, loggable, proof_of, token_error
-from broker.api.security.sasl.exchange import AuthenticationFailed, Proof
+from broker.api.security.sasl.claims import (
+    check_scopes,
+    identity_from_claims,
+    loggable,
+    token_error,
+)
+from broker.api.security.sasl.exchange import AuthenticationFailed, VerifiedIdentity
 from broker.api.security.sasl.key_sets import TokenKey
 from broker.api.security.sasl.settings import OAuthSettings
 from broker.api.security.sasl.token_keys import TokenKeys
@@ -47,7 +52,7 @@ class BearerTokenValidator:
         self.settings = settings
         self._keys = keys
 
-    async def check(self, text: str) -> Proof:
+    async def check(self, text: str) -> VerifiedIdentity:
         """Validate a token, and return the identity that it proves.
 
         Raises AuthenticationFailed, AuthenticationUnavailable, or an error from the conversion of a
@@ -60,7 +65,7 @@ class BearerTokenValidator:
             await self._check_signature(token)
             check_signed(token.claims, self.settings, time.time())
         check_scopes(token.claims, self.settings)
-        return proof_of(token.claims, self.settings)
+        return identity_from_claims(token.claims, self.settings)
 
     async def _check_signature(self, token: WebToken) -> None:
         if self._keys is None:
@@ -98,7 +103,7 @@ class OAuthBearerExchange:
         self._first = first
         self._others = others
 
-    async def step(self, token: bytes) -> Proof:
+    async def step(self, token: bytes) -> VerifiedIdentity:
         acts_as, bearer = _parse_message(token)
         if len(bearer) > TOKEN_CHARACTERS_MAX:
             raise token_error("the token is too long")

@@ -6,7 +6,11 @@ import hmac
 from typing import Final
 
 from broker.api.security.sasl.credentials import Credentials, KeyDeriver
-from broker.api.security.sasl.exchange import AuthenticationFailed, AuthenticationUnavailable, Proof
+from broker.api.security.sasl.exchange import (
+    AuthenticationFailed,
+    AuthenticationUnavailable,
+    VerifiedIdentity,
+)
 from ottla.core.security.scram import ScramCredential
 
 _REFUSAL_MESSAGE: Final = "Authentication failed: Invalid username or password"
@@ -30,7 +34,7 @@ class PlainExchange:
         self._derivations = derivations
         self.user = ""
 
-    async def step(self, token: bytes) -> Proof:
+    async def step(self, token: bytes) -> VerifiedIdentity:
         acts_as, user, password = _parse_message(token)
         self.user = user
         if acts_as not in ("", user):
@@ -39,7 +43,7 @@ class PlainExchange:
                 "from username",
                 "it asked to act as another user",
             )
-        if not self._credentials.are_known:
+        if not self._credentials.has_metadata:
             raise AuthenticationUnavailable("this node has not received the cluster's metadata")
         mechanism, credential = self._credentials.strongest_credential(user)
         # A decoy is a fake credential for an unknown user. It is computed for known users too, so
@@ -57,7 +61,7 @@ class PlainExchange:
                 "the user does not exist" if credential is None else f"wrong password of {user!r}"
             )
             raise AuthenticationFailed(_REFUSAL_MESSAGE, cause)
-        return Proof(f"User:{user}")
+        return VerifiedIdentity(f"User:{user}")
 
 
 def _parse_message(token: bytes) -> tuple[str, str, str]:

@@ -13,7 +13,7 @@ from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
     AuthenticationUnavailable,
     Challenge,
-    Proof,
+    VerifiedIdentity,
 )
 from ottla.core.security.scram import (
     BASE64_PATTERN,
@@ -67,7 +67,7 @@ class ScramExchange:
         self._token: TokenCredential | None = None
         self._cause = ""
 
-    async def step(self, token: bytes) -> Challenge | Proof:
+    async def step(self, token: bytes) -> Challenge | VerifiedIdentity:
         if len(token) > MESSAGE_BYTES_MAX:
             raise self._refusal()
         try:
@@ -92,7 +92,7 @@ class ScramExchange:
         )
 
     async def _create_challenge(self, text: str) -> Challenge:
-        if not self._credentials.are_known:
+        if not self._credentials.has_metadata:
             raise AuthenticationUnavailable("this node has not received the cluster's metadata")
         first = _CLIENT_FIRST_MESSAGE.fullmatch(text)
         if first is None:
@@ -139,7 +139,7 @@ class ScramExchange:
         )
         return decoy
 
-    def _verify_proof(self, challenged: _PendingChallenge, text: str) -> Proof:
+    def _verify_proof(self, challenged: _PendingChallenge, text: str) -> VerifiedIdentity:
         final = _CLIENT_FINAL_MESSAGE.fullmatch(text)
         if final is None or b64decode(final["header"]) != challenged.header:
             raise self._refusal()
@@ -155,8 +155,8 @@ class ScramExchange:
             raise self._refusal()
         last = b"v=" + b64encode(credential.server_proof(self._mechanism, transcript))
         if token is None:
-            return Proof(f"User:{self.user}", last)
-        return Proof(
+            return VerifiedIdentity(f"User:{self.user}", last)
+        return VerifiedIdentity(
             token.owner,
             last,
             token.expires_timestamp_ms,

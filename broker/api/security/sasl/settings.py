@@ -7,7 +7,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from ottla.core.configs.config_spec import INT_MAX
-from storage.process.setting_fields import NEEDS_NOTHING, OAUTH_LISTENER, section, setting
+from storage.process.setting_fields import NO_PREREQUISITE, OAUTH_LISTENER, section, setting
 
 MECHANISMS: Final = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER")
 SCOPE_CLAIM: Final = "scope"
@@ -55,7 +55,7 @@ class OAuthSettings:
         "If the claim email names users, refuse an address unless the provider reports it as "
         "verified. This applies to tokens and to single sign-on.",
         per_listener=True,
-        needs=NEEDS_NOTHING,
+        needs=NO_PREREQUISITE,
     )
     name_prefix: str = setting(
         "ottla.oauthbearer.name.prefix",

@@ -50,7 +50,7 @@ class TokenKeys:
         self._issuer = settings.issuer
         self._keys: Keys | None = None
         self._attempted_ms: int | None = None
-        self._reading = asyncio.Lock()
+        self._refresh_lock = asyncio.Lock()
 
     async def find(self, key_id: str | None, *, anew: bool = False) -> tuple[TokenKey, ...]:
         """Return the keys with this id, or all keys if `key_id` is None.
@@ -61,7 +61,7 @@ class TokenKeys:
         keys = self._keys
         if anew or keys is None or key_id not in keys:
             asked_ms = self._clock.now_ms()
-            async with self._reading:
+            async with self._refresh_lock:
                 # A caller that waited for the lock uses the keys that the previous caller read.
                 if (
                     self._attempted_ms is None
@@ -87,7 +87,7 @@ class TokenKeys:
     async def run(self) -> None:
         """Refresh the keys until cancelled."""
         while True:
-            async with self._reading:
+            async with self._refresh_lock:
                 is_read = await self._refresh()
             if is_read:
                 self._backoff.reset()

@@ -27,7 +27,7 @@ from broker.coordinators.groups.classic.subscriptions import CONSUMER_PROTOCOL, 
 from broker.coordinators.groups.requests import JoinRequest, JoinResult
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 
 PENDING_MEMBERS_MAX = 10_000
@@ -40,7 +40,7 @@ Further clients are rejected with GROUP_MAX_SIZE_REACHED.
 def decide_join(
     group: ClassicGroup,
     request: JoinRequest,
-    ticket: Ticket,
+    ticket: RequestTicket,
     turn: Turn[Record],
     settings: GroupSettings,
 ) -> None:
@@ -102,7 +102,7 @@ def _has_capacity(
 def _join_new(
     group: ClassicGroup,
     request: JoinRequest,
-    ticket: Ticket,
+    ticket: RequestTicket,
     turn: Turn[Record],
     settings: GroupSettings,
 ) -> None:
@@ -131,7 +131,7 @@ def _replace_static(
     group: ClassicGroup,
     member: Member,
     request: JoinRequest,
-    ticket: Ticket,
+    ticket: RequestTicket,
     turn: Turn[Record],
     settings: GroupSettings,
 ) -> None:
@@ -204,7 +204,7 @@ def _rejoin(
     group: ClassicGroup,
     member: Member,
     request: JoinRequest,
-    ticket: Ticket,
+    ticket: RequestTicket,
     turn: Turn[Record],
     settings: GroupSettings,
 ) -> None:
@@ -242,7 +242,7 @@ def _update_member(group: ClassicGroup, member: Member, request: JoinRequest) ->
 def _add_to_round(
     group: ClassicGroup,
     member: Member,
-    ticket: Ticket,
+    ticket: RequestTicket,
     turn: Turn[Record],
     settings: GroupSettings,
     reason: str,

@@ -30,7 +30,7 @@ from broker.coordinators.groups.requests import (
     SyncRequest,
 )
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
@@ -51,34 +51,38 @@ class ClassicKind(GroupKind[ClassicGroup]):
         expire(group, turn, self._settings)
 
     def join(
-        self, group: ClassicGroup, request: JoinRequest, ticket: Ticket, turn: Turn[Record]
+        self, group: ClassicGroup, request: JoinRequest, ticket: RequestTicket, turn: Turn[Record]
     ) -> None:
         decide_join(group, request, ticket, turn, self._settings)
         self._context.groups[group.group_id] = group  # the group may be new
 
     def sync(
-        self, group: ClassicGroup, request: SyncRequest, ticket: Ticket, turn: Turn[Record]
+        self, group: ClassicGroup, request: SyncRequest, ticket: RequestTicket, turn: Turn[Record]
     ) -> None:
         decide_sync(group, request, ticket, turn, self._settings)
 
     def heartbeat(
-        self, group: ClassicGroup, request: HeartbeatRequest, ticket: Ticket, turn: Turn[Record]
+        self,
+        group: ClassicGroup,
+        request: HeartbeatRequest,
+        ticket: RequestTicket,
+        turn: Turn[Record],
     ) -> None:
         decide_heartbeat(group, request, ticket, turn)
 
     def leave(
-        self, group: ClassicGroup, request: LeaveRequest, ticket: Ticket, turn: Turn[Record]
+        self, group: ClassicGroup, request: LeaveRequest, ticket: RequestTicket, turn: Turn[Record]
     ) -> None:
         decide_leave(group, request, ticket, turn, self._settings)
 
-    def abandon(self, group: ClassicGroup, ticket: Ticket, turn: Turn[Record]) -> None:
+    def abandon(self, group: ClassicGroup, ticket: RequestTicket, turn: Turn[Record]) -> None:
         abandon_request(group, ticket, turn.moment.now_ms)
 
 
 def replace_by_classic(
     group: Group,
     request: JoinRequest,
-    ticket: Ticket,
+    ticket: RequestTicket,
     turn: Turn[Record],
     surroundings: GroupContext,
 ) -> None:

@@ -10,7 +10,7 @@ from typing import Final, TypeAlias
 
 from broker.coordinators.groups.classic.records import StoredMember, member_overhead_bytes
 from broker.coordinators.groups.requests import JoinRequest
-from broker.coordinators.runtime.machine import Ticket
+from broker.coordinators.runtime.machine import RequestTicket
 
 NEW_MEMBER_JOIN_MS_MAX: Final = 300_000
 """The longest time that a new member's JoinGroup may wait before the member is removed.
@@ -60,8 +60,8 @@ class Member:
         """The protocols as (name, metadata), in order of preference. A loaded member has only the
         chosen protocol.
         """
-        self.join_ticket: Ticket | None = None
-        self.sync_ticket: Ticket | None = None
+        self.join_ticket: RequestTicket | None = None
+        self.sync_ticket: RequestTicket | None = None
         self.has_joined = False
         """Whether the member has joined the open round.
 

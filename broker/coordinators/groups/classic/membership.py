@@ -22,7 +22,7 @@ from broker.coordinators.groups.requests import (
 )
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
 
@@ -30,7 +30,7 @@ from storage.process.slicing import paced
 def decide_sync(
     group: ClassicGroup,
     request: SyncRequest,
-    ticket: Ticket,
+    ticket: RequestTicket,
     turn: Turn[Record],
     settings: GroupSettings,
 ) -> None:
@@ -106,7 +106,7 @@ def _append_assignment(
 
 
 def _defer_sync_response(
-    group: ClassicGroup, member: Member, ticket: Ticket, turn: Turn[Record]
+    group: ClassicGroup, member: Member, ticket: RequestTicket, turn: Turn[Record]
 ) -> None:
     if member.sync_ticket is not None:
         turn.respond(
@@ -136,7 +136,7 @@ def _send_assignments(group: ClassicGroup, stored: StoredGroup, turn: Turn[Recor
 
 
 def decide_heartbeat(
-    group: ClassicGroup, request: HeartbeatRequest, ticket: Ticket, turn: Turn[Record]
+    group: ClassicGroup, request: HeartbeatRequest, ticket: RequestTicket, turn: Turn[Record]
 ) -> None:
     """Extend a session.
 
@@ -156,7 +156,7 @@ def decide_heartbeat(
 def decide_leave(
     group: ClassicGroup,
     request: LeaveRequest,
-    ticket: Ticket,
+    ticket: RequestTicket,
     turn: Turn[Record],
     settings: GroupSettings,
 ) -> None:
@@ -195,7 +195,7 @@ def _leaving_member(group: ClassicGroup, leaving: LeavingMember) -> Member | Non
     return group.member(leaving.member_id, leaving.instance_id)
 
 
-def abandon_request(group: ClassicGroup, ticket: Ticket, now_ms: int) -> None:
+def abandon_request(group: ClassicGroup, ticket: RequestTicket, now_ms: int) -> None:
     """Handle the lost connection of a member that waits for a response.
 
     A member that was never in a generation is removed at once. It owns nothing, and joins again if

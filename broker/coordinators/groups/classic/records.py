@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from broker.coordinators.groups.stored import GroupStateRecord
-from broker.coordinators.runtime.machine import VERSION, read_version
+from broker.coordinators.runtime.machine import VERSION_STRUCT, read_version
 from ottla.protocol.messages.group_metadata_key import GroupMetadataKey
 from ottla.protocol.messages.group_metadata_value import GroupMetadataValue, MemberMetadata
 
@@ -99,7 +99,7 @@ class GroupRecord(GroupStateRecord):
 
 def encode(record: GroupRecord) -> tuple[bytes, bytes | None]:
     """Return key and value. Raises ValueError if a text is longer than 32,767 bytes."""
-    key = VERSION.pack(_KEY_VERSION) + GroupMetadataKey(record.group_id).encode(_KEY_VERSION)
+    key = VERSION_STRUCT.pack(_KEY_VERSION) + GroupMetadataKey(record.group_id).encode(_KEY_VERSION)
     return key, None if record.group is None else _encode_group(record.group)
 
 
@@ -132,7 +132,7 @@ def _encode_group(group: StoredGroup) -> bytes:
             for member in group.members
         ],
     )
-    return VERSION.pack(_VALUE_VERSION) + value.encode(_VALUE_VERSION)
+    return VERSION_STRUCT.pack(_VALUE_VERSION) + value.encode(_VALUE_VERSION)
 
 
 def _decode_group(data: bytes) -> StoredGroup:

@@ -44,7 +44,7 @@ from broker.coordinators.groups.requests import (
 )
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from broker.coordinators.runtime.partitions import by_topic
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
@@ -56,7 +56,7 @@ def decide_join(
     group: ConsumerGroup,
     request: JoinRequest,
     view: TopicsView,
-    ticket: Ticket,
+    ticket: RequestTicket,
     turn: Turn[Record],
     settings: GroupSettings,
 ) -> None:
@@ -157,7 +157,11 @@ def _check_protocols(group: ConsumerGroup, request: JoinRequest) -> None:
 
 
 def decide_sync(
-    group: ConsumerGroup, request: SyncRequest, view: TopicsView, ticket: Ticket, turn: Turn[Record]
+    group: ConsumerGroup,
+    request: SyncRequest,
+    view: TopicsView,
+    ticket: RequestTicket,
+    turn: Turn[Record],
 ) -> None:
     """Send a member its partitions.
 
@@ -188,7 +192,7 @@ def decide_heartbeat(
     group: ConsumerGroup,
     request: HeartbeatRequest,
     view: TopicsView,
-    ticket: Ticket,
+    ticket: RequestTicket,
     turn: Turn[Record],
     settings: GroupSettings,
 ) -> None:

@@ -16,7 +16,7 @@ from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.group import (
     JOIN_EPOCH,
     LEAVE_EPOCH,
-    SHOWN_LENGTH_MAX,
+    QUOTED_LENGTH_MAX,
     STATIC_LEAVE_EPOCH,
 )
 from broker.coordinators.groups.modern.reconciliation import check_epoch
@@ -44,7 +44,7 @@ def decide_heartbeat(
     if request.assignor is not None and request.assignor not in allowed:
         raise ProtocolError(
             ErrorCode.UNSUPPORTED_ASSIGNOR,
-            f"ServerAssignor {request.assignor[:SHOWN_LENGTH_MAX]} is not supported. "
+            f"ServerAssignor {request.assignor[:QUOTED_LENGTH_MAX]} is not supported. "
             f"Supported assignors: {', '.join(allowed)}.",
         )
     former_id = None
@@ -155,9 +155,9 @@ def _heartbeat_interval_ms(
     a group that waits for its next assignment or may soon need one."""
     usual_ms = settings.consumer_heartbeat_interval_ms
     if current.state is MemberState.UNRELEASED_PARTITIONS:
-        return min(usual_ms, group.waiting_interval_ms)
+        return min(usual_ms, group.fast_heartbeat_interval_ms)
     if wait_ms := group.assignment_wait_ms(turn.moment.now_ms):
-        return min(usual_ms, max(wait_ms, group.waiting_interval_ms))
+        return min(usual_ms, max(wait_ms, group.fast_heartbeat_interval_ms))
     return usual_ms
 
 

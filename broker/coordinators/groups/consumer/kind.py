@@ -32,7 +32,7 @@ from broker.coordinators.groups.kind import (
     KindRequest,
     RecordFormat,
 )
-from broker.coordinators.groups.modern.group import JOIN_EPOCH, pause_before_change
+from broker.coordinators.groups.modern.group import JOIN_EPOCH, yield_before_join_or_leave
 from broker.coordinators.groups.modern.records import NO_PARTITIONS
 from broker.coordinators.groups.requests import (
     HeartbeatRequest,
@@ -42,7 +42,7 @@ from broker.coordinators.groups.requests import (
     SyncRequest,
 )
 from broker.coordinators.groups.stored import Record
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
@@ -68,7 +68,7 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
     # ---- members of the consumer protocol
 
     def consumer_heartbeat(
-        self, request: ConsumerHeartbeat, ticket: Ticket, turn: Turn[Record]
+        self, request: ConsumerHeartbeat, ticket: RequestTicket, turn: Turn[Record]
     ) -> None:
         """Respond to a heartbeat. Raises the errors of `decide_heartbeat`.
 
@@ -98,7 +98,11 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
             self._context.groups[group_id] = group  # the group may be new
 
     def _upgrade(
-        self, classic: ClassicGroup, request: ConsumerHeartbeat, ticket: Ticket, turn: Turn[Record]
+        self,
+        classic: ClassicGroup,
+        request: ConsumerHeartbeat,
+        ticket: RequestTicket,
+        turn: Turn[Record],
     ) -> None:
         migration.check_upgrade(classic, self._settings)
         view = self._context.topics()
@@ -117,7 +121,7 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
     # ---- members of the classic protocol
 
     def join(
-        self, group: ConsumerGroup, request: JoinRequest, ticket: Ticket, turn: Turn[Record]
+        self, group: ConsumerGroup, request: JoinRequest, ticket: RequestTicket, turn: Turn[Record]
     ) -> None:
         """Respond to JoinGroup. An empty group becomes a classic one."""
         if not group.members:
@@ -135,19 +139,23 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
         group.needs_downgrade_check = request.instance_id is not None
 
     def sync(
-        self, group: ConsumerGroup, request: SyncRequest, ticket: Ticket, turn: Turn[Record]
+        self, group: ConsumerGroup, request: SyncRequest, ticket: RequestTicket, turn: Turn[Record]
     ) -> None:
         classic_members.decide_sync(group, request, self._context.topics(), ticket, turn)
 
     def heartbeat(
-        self, group: ConsumerGroup, request: HeartbeatRequest, ticket: Ticket, turn: Turn[Record]
+        self,
+        group: ConsumerGroup,
+        request: HeartbeatRequest,
+        ticket: RequestTicket,
+        turn: Turn[Record],
     ) -> None:
         view = self._context.topics()
         classic_members.decide_heartbeat(group, request, view, ticket, turn, self._settings)
         self._context.wake(group)  # The heartbeat may have started the member's rebalance time-out.
 
     def leave(
-        self, group: ConsumerGroup, request: LeaveRequest, ticket: Ticket, turn: Turn[Record]
+        self, group: ConsumerGroup, request: LeaveRequest, ticket: RequestTicket, turn: Turn[Record]
     ) -> None:
         """Respond to LeaveGroup, which may remove members of both protocols."""
         codes, removed_ids = classic_members.leaving_members(group, request)
@@ -179,7 +187,7 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
 
         The next heartbeat of a remaining member computes a new target assignment.
         """
-        pause_before_change()
+        yield_before_join_or_leave()
         if self._downgrade(group, member_ids, turn):
             return
         turn.records += [*group.member_tombstones(member_ids), group.next_epoch_record()]
@@ -193,7 +201,9 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
 
     # ---- tools
 
-    def describe(self, request: DescribeConsumers, ticket: Ticket, turn: Turn[Record]) -> None:
+    def describe(
+        self, request: DescribeConsumers, ticket: RequestTicket, turn: Turn[Record]
+    ) -> None:
         group_id = request.group_id
         group = self.existing_group(group_id)
         members = [

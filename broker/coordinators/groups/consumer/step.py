@@ -27,12 +27,12 @@ from broker.coordinators.groups.consumer.records import (
     StoredSubscriber,
 )
 from broker.coordinators.groups.kind import TopicsView
-from broker.coordinators.groups.modern.group import pause_before_change, pregroup_by_topic
+from broker.coordinators.groups.modern.group import pregroup_by_topic, yield_before_join_or_leave
 from broker.coordinators.groups.modern.reconciliation import reconcile
 from broker.coordinators.groups.modern.records import (
     NO_PARTITIONS,
-    PARTITION_BYTES,
-    TOPIC_BYTES,
+    RECORD_BYTES_PER_PARTITION,
+    RECORD_BYTES_PER_TOPIC,
     MemberState,
     StoredEpoch,
     TopicPartitions,
@@ -83,7 +83,7 @@ def apply_member_update(
     is_replaced = known_id != member_id
     is_changed = before is None or before.assignment_inputs != step.subscriber.assignment_inputs
     if is_changed:
-        pause_before_change()
+        yield_before_join_or_leave()
     targets: Mapping[str, TopicPartitions] = group.targets
     records: list[Record] = []
     if is_replaced:
@@ -242,7 +242,7 @@ def _check_target_size(target: TopicPartitions, settings: GroupSettings) -> None
     A member's record contains both its assigned partitions and those that it must still revoke.
     """
     topics = {topic_id for topic_id, _ in paced(target)}
-    size = len(target) * PARTITION_BYTES + len(topics) * TOPIC_BYTES
+    size = len(target) * RECORD_BYTES_PER_PARTITION + len(topics) * RECORD_BYTES_PER_TOPIC
     if 2 * size > settings.record_bytes_max:
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,

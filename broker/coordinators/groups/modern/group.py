@@ -36,13 +36,13 @@ LEAVE_EPOCH: Final = -1
 STATIC_LEAVE_EPOCH: Final = -2
 """A static member leaves temporarily. Its partitions stay reserved for it."""
 SMALL_GROUP_SIZE_MAX: Final = 500
-MEMBER_SIZE_IN_PARTITIONS: Final = 10
+MEMBER_WEIGHT_IN_PARTITIONS: Final = 10
 """How many partitions one member counts as when the size of a group is estimated.
 
 The size is the number of assigned partitions plus this amount per member. Up to
 `SMALL_GROUP_SIZE_MAX`, an assignment takes only a few milliseconds, so it is never delayed.
 """
-SHOWN_LENGTH_MAX: Final = 255
+QUOTED_LENGTH_MAX: Final = 255
 """The most characters of a client's string that an error message quotes."""
 _UNGROUPED_PARTITIONS_MAX: Final = 2_000
 MemberT = TypeVar("MemberT")
@@ -115,8 +115,8 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         """Return UNKNOWN_MEMBER_ID in Kafka's words."""
         return ProtocolError(
             ErrorCode.UNKNOWN_MEMBER_ID,
-            f"Member {member_id[:SHOWN_LENGTH_MAX]} is not a member of group "
-            f"{self.group_id[:SHOWN_LENGTH_MAX]}.",
+            f"Member {member_id[:QUOTED_LENGTH_MAX]} is not a member of group "
+            f"{self.group_id[:QUOTED_LENGTH_MAX]}.",
         )
 
     # ---- the log
@@ -193,7 +193,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
     ) -> None:
         """Delay the next assignment by `interval_ms`, unless the group is small."""
         if (
-            sum(map(len, targets.values())) + MEMBER_SIZE_IN_PARTITIONS * len(targets)
+            sum(map(len, targets.values())) + MEMBER_WEIGHT_IN_PARTITIONS * len(targets)
             > SMALL_GROUP_SIZE_MAX
         ):
             self._interval_ms = interval_ms
@@ -251,7 +251,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         ]
 
 
-def pause_before_change() -> None:
+def yield_before_join_or_leave() -> None:
     """Let the event loop run before a join or a leave, if the current time slice is used up.
 
     A join or a leave costs as much as several heartbeats, so a burst of them could block the loop.

@@ -19,9 +19,9 @@ from broker.coordinators.groups.requests import CommitRequest
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
 
-WAITING_INTERVAL_MS: Final = 500
-WAITING_MS_PER_MEMBER: Final = 10
-"""What each member of the group adds to `waiting_interval_ms`.
+FAST_HEARTBEAT_INTERVAL_MS_MIN: Final = 500
+FAST_HEARTBEAT_MS_PER_MEMBER: Final = 10
+"""What each member of the group adds to `fast_heartbeat_interval_ms`.
 
 The interval grows with the group, so that waiting members do not overload their coordinator.
 """
@@ -53,11 +53,11 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
         )
 
     @property
-    def waiting_interval_ms(self) -> int:
+    def fast_heartbeat_interval_ms(self) -> int:
         """The shorter heartbeat interval of a member that waits for partitions or tasks, so that it
         receives them soon after they are free.
         """
-        return max(WAITING_INTERVAL_MS, len(self.members) * WAITING_MS_PER_MEMBER)
+        return max(FAST_HEARTBEAT_INTERVAL_MS_MIN, len(self.members) * FAST_HEARTBEAT_MS_PER_MEMBER)
 
     def static_member(self, instance_id: str) -> str | None:
         """Return the id of the member with this instance id, or None."""

@@ -16,13 +16,13 @@ from enum import IntEnum
 from typing import Any, Final, Generic, NamedTuple, TypeAlias, TypeVar
 
 from broker.coordinators.groups.stored import GroupStateRecord
-from broker.coordinators.runtime.machine import VERSION, read_version
+from broker.coordinators.runtime.machine import VERSION_STRUCT, read_version
 from ottla.core.identifiers import Uuid
 
 TopicPartitions: TypeAlias = frozenset[tuple[Uuid, int]]
 NO_PARTITIONS: Final[TopicPartitions] = frozenset()
-PARTITION_BYTES: Final = 4
-TOPIC_BYTES: Final = 24
+RECORD_BYTES_PER_PARTITION: Final = 4
+RECORD_BYTES_PER_TOPIC: Final = 24
 """The estimated sizes of a partition and of a topic in the record of a member's partitions."""
 UnitT = TypeVar("UnitT")
 
@@ -143,10 +143,10 @@ class Schemas:
         version = self._versions[type(record)]
         schema = self._schemas[version]
         names = schema.key_type(*_field_values(record)[:-2])
-        key = VERSION.pack(version) + names.encode(names.MAX_VERSION)
+        key = VERSION_STRUCT.pack(version) + names.encode(names.MAX_VERSION)
         if record.value is None:
             return key, None
-        return key, VERSION.pack(0) + schema.to_message(record.value).encode(0)
+        return key, VERSION_STRUCT.pack(0) + schema.to_message(record.value).encode(0)
 
     def decode(self, key: bytes, value: bytes | None) -> ModernRecord:
         """Decode a record. Raises DecodeError if it is damaged, or its value's version is newer."""

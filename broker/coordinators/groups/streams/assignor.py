@@ -25,9 +25,9 @@ from broker.coordinators.groups.streams.topology import (
     ACTIVE,
     STANDBY,
     Task,
-    TaskCopy,
     TaskOffsets,
     Tasks,
+    TaskWithRole,
 )
 from storage.process.slicing import paced, pause
 
@@ -64,7 +64,7 @@ def assign(
     loads = dict.fromkeys(_interleave_by_process(threads), 0)
     active: dict[Task, str] = {}
     for tasks in (stateful, stateless):
-        capacity = _Capacity(processes, threads, loads, len(tasks))
+        capacity = _ActiveTaskCapacity(processes, threads, loads, len(tasks))
         # Sort by partition index, so that a member with too many tasks keeps some of each
         # subtopology.
         for task in sorted(tasks, key=lambda task: task[1]):
@@ -73,7 +73,7 @@ def assign(
         _place_near_state(capacity, tasks, holders, processes, offsets)
         capacity.fill(tasks)
         active |= capacity.placed
-    targets: dict[str, list[TaskCopy]] = {member: [] for member in processes}
+    targets: dict[str, list[TaskWithRole]] = {member: [] for member in processes}
     for task, member in active.items():
         targets[member].append((task, ACTIVE))
     placed = {task: [active[task]] for task in stateful}
@@ -91,7 +91,7 @@ def _interleave_by_process(threads: Mapping[str, list[str]]) -> list[str]:
 
 
 def _place_near_state(
-    capacity: _Capacity,
+    capacity: _ActiveTaskCapacity,
     tasks: Sequence[Task],
     holders: Mapping[Task, list[str]],
     processes: Mapping[str, str],
@@ -111,7 +111,7 @@ def _place_near_state(
         capacity.offer_to_process(task, process)
 
 
-class _Capacity:
+class _ActiveTaskCapacity:
     """Tracks which members can accept `count` more active tasks. Placing a task updates `loads`.
 
     Every member has capacity up to the mean load, rounded down. The remaining tasks need *extra

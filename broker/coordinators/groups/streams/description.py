@@ -52,7 +52,7 @@ def should_request_description(group: StreamsGroup, request: StreamsHeartbeat, n
     processors with the same topics.
     """
     topology_epoch, stored = group.topology.topology_epoch, group.stored
-    handled_epochs = (stored.described_topology_epoch, stored.undescribed_topology_epoch)
+    handled_epochs = (stored.described_topology_epoch, stored.oversized_description_topology_epoch)
     if (
         not request.can_describe
         or now_ms < group.transient.next_description_ms
@@ -79,7 +79,7 @@ def description_records(group: StreamsGroup, request: StoreDescription) -> list[
     stored = replace(
         group.stored,
         described_topology_epoch=None if is_refused else topology_epoch,
-        undescribed_topology_epoch=topology_epoch if is_refused else None,
+        oversized_description_topology_epoch=topology_epoch if is_refused else None,
     )
     records: list[ModernRecord] = []
     if request.description != group.description:

@@ -32,7 +32,7 @@ from ottla.core.configs.config_spec import INT_MAX
 from storage.process.slicing import paced
 
 
-class EndpointRow(NamedTuple):
+class MemberEndpointPartitions(NamedTuple):
     """The input partitions of one member's tasks, by topic."""
 
     endpoint: Endpoint
@@ -46,10 +46,12 @@ class Endpoints:
     __slots__ = ("_cached_rows", "_configuration", "endpoint_epoch", "rows")
 
     def __init__(self) -> None:
-        self.rows: tuple[EndpointRow, ...] = ()
+        self.rows: tuple[MemberEndpointPartitions, ...] = ()
         self.endpoint_epoch = 0
         """A hash of the table. It is 0 if no member has an endpoint, as a new client assumes."""
-        self._cached_rows: dict[tuple[Endpoint, Tasks, int], tuple[EndpointRow, int]] = {}
+        self._cached_rows: dict[
+            tuple[Endpoint, Tasks, int], tuple[MemberEndpointPartitions, int]
+        ] = {}
         # The rows are current for this configuration.
         self._configuration: Configuration | None = None
 
@@ -72,7 +74,8 @@ class Endpoints:
             if member.endpoint is not None
         ]
         self._cached_rows = {
-            key: self._cached_rows.get(key) or _build_row(key[0], key[1], topology, configuration)
+            key: self._cached_rows.get(key)
+            or _build_endpoint_partitions(key[0], key[1], topology, configuration)
             for key in paced(keys)
         }
         self.rows = tuple(row for row, _ in self._cached_rows.values())
@@ -81,9 +84,9 @@ class Endpoints:
         self._configuration = configuration
 
 
-def _build_row(
+def _build_endpoint_partitions(
     endpoint: Endpoint, tasks: Tasks, topology: Topology, configuration: Configuration
-) -> tuple[EndpointRow, int]:
+) -> tuple[MemberEndpointPartitions, int]:
     """Return a row and its hash."""
 
     def partitions(role: bool) -> list[tuple[str, list[int]]]:
@@ -96,5 +99,5 @@ def _build_row(
                     inputs.append((topic, indexes[:count]))
         return inputs
 
-    row = EndpointRow(endpoint, partitions(ACTIVE), partitions(STANDBY))
+    row = MemberEndpointPartitions(endpoint, partitions(ACTIVE), partitions(STANDBY))
     return row, int.from_bytes(blake2b(repr(row).encode(), digest_size=8).digest())

@@ -29,7 +29,7 @@ from broker.coordinators.groups.streams.records import (
     StoredMember,
     TopologyRecord,
 )
-from broker.coordinators.groups.streams.topology import TaskCopy, TaskOffsets, Topology
+from broker.coordinators.groups.streams.topology import TaskOffsets, TaskWithRole, Topology
 from ottla.core.identifiers import Uuid
 
 NO_TOPOLOGY: Final = Topology(0, ())
@@ -66,7 +66,7 @@ class TransientState:
     endpoints: Endpoints = field(default_factory=Endpoints)
 
 
-class StreamsGroup(ReconcilingGroup[StoredMember, TaskCopy, CurrentTasks]):
+class StreamsGroup(ReconcilingGroup[StoredMember, TaskWithRole, CurrentTasks]):
     __slots__ = ("description", "topology", "transient")
 
     kind = STREAMS

@@ -19,8 +19,8 @@ from dataclasses import replace
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.group import (
     JOIN_EPOCH,
-    SHOWN_LENGTH_MAX,
-    pause_before_change,
+    QUOTED_LENGTH_MAX,
+    yield_before_join_or_leave,
 )
 from broker.coordinators.groups.modern.records import MemberState, ModernRecord
 from broker.coordinators.groups.stored import Record
@@ -37,7 +37,7 @@ from broker.coordinators.groups.streams.records import (
 )
 from broker.coordinators.groups.streams.requests import StreamsHeartbeat, StreamsHeartbeatResult
 from broker.coordinators.groups.streams.topology import Task, Topology
-from broker.coordinators.groups.streams_settings import StreamsRules
+from broker.coordinators.groups.streams_settings import StreamsGroupSettings
 from broker.coordinators.runtime.machine import Turn
 from ottla.core.configs.config_spec import shown
 
@@ -47,7 +47,7 @@ def decide_heartbeat(
     request: StreamsHeartbeat,
     view: TopicsView,
     turn: Turn[Record],
-    rules: StreamsRules,
+    rules: StreamsGroupSettings,
 ) -> StreamsHeartbeatResult:
     """Respond to the heartbeat of a member that joins or stays.
 
@@ -58,7 +58,7 @@ def decide_heartbeat(
     is_joining = request.member_epoch == JOIN_EPOCH
     if is_joining:
         known_id = membership.check_joining_member(group, request, rules.max_size)
-        pause_before_change()
+        yield_before_join_or_leave()
     else:
         membership.check_existing_member(group, request)
     if request.topology is not None and not group.members:
@@ -131,7 +131,7 @@ def record_shutdown_request(
 
 
 def _assign_if_due(
-    group: StreamsGroup, configuration: Configuration, rules: StreamsRules, now_ms: int
+    group: StreamsGroup, configuration: Configuration, rules: StreamsGroupSettings, now_ms: int
 ) -> list[ModernRecord]:
     if group.group_epoch <= group.assignment_epoch or now_ms < group.transient.first_assignment_ms:
         return []
@@ -143,7 +143,9 @@ def _assign_if_due(
     return target_records(group, configuration, rules)
 
 
-def set_deadlines(group: StreamsGroup, member_id: str, rules: StreamsRules, now_ms: int) -> None:
+def set_deadlines(
+    group: StreamsGroup, member_id: str, rules: StreamsGroupSettings, now_ms: int
+) -> None:
     group.sessions[member_id] = now_ms + rules.session_timeout_ms
     if group.current(member_id).state is MemberState.UNREVOKED_PARTITIONS:
         due_ms = now_ms + group.members[member_id].rebalance_timeout_ms
@@ -151,11 +153,11 @@ def set_deadlines(group: StreamsGroup, member_id: str, rules: StreamsRules, now_
 
 
 def _heartbeat_interval_ms(
-    group: StreamsGroup, member_id: str, rules: StreamsRules, now_ms: int
+    group: StreamsGroup, member_id: str, rules: StreamsGroupSettings, now_ms: int
 ) -> int:
     """Return the heartbeat interval. It is shorter for a member that waits for tasks."""
     interval_ms = rules.heartbeat_interval_ms
-    soon_ms = group.waiting_interval_ms
+    soon_ms = group.fast_heartbeat_interval_ms
     if group.current(member_id).state is MemberState.UNRELEASED_PARTITIONS:
         return min(interval_ms, soon_ms)
     if group.group_epoch > group.assignment_epoch:
@@ -167,7 +169,7 @@ def _statuses(
     group: StreamsGroup,
     member_id: str,
     configuration: Configuration,
-    rules: StreamsRules,
+    rules: StreamsGroupSettings,
     now_ms: int,
 ) -> dict[Status, str]:
     """Return the statuses in Kafka's order."""
@@ -186,7 +188,7 @@ def _statuses(
         statuses.update([configuration.problem])
     if (requester := group.transient.shutdown_requester) is not None:
         statuses[Status.SHUTDOWN_APPLICATION] = (
-            f"Streams group member {requester[:SHOWN_LENGTH_MAX]} encountered a fatal error and "
+            f"Streams group member {requester[:QUOTED_LENGTH_MAX]} encountered a fatal error and "
             "requested a shutdown for the entire application."
         )
     if absent := set(rules.zone_tags) - dict(member.tags).keys():
@@ -213,7 +215,11 @@ def topology_records(group: StreamsGroup, topology: Topology) -> list[ModernReco
 
 
 def epoch_records(
-    group: StreamsGroup, configuration: Configuration, rules: StreamsRules, *, is_member_new: bool
+    group: StreamsGroup,
+    configuration: Configuration,
+    rules: StreamsGroupSettings,
+    *,
+    is_member_new: bool,
 ) -> list[ModernRecord]:
     """Return the record that starts a new group epoch, if one is needed.
 
@@ -234,7 +240,7 @@ def epoch_records(
 
 
 def target_records(
-    group: StreamsGroup, configuration: Configuration, rules: StreamsRules
+    group: StreamsGroup, configuration: Configuration, rules: StreamsGroupSettings
 ) -> list[ModernRecord]:
     """Run the assignor, and return the records of the changed targets and of their epoch."""
     stateful: list[Task] = []

@@ -26,8 +26,8 @@ from broker.coordinators.groups.streams.requests import (
     StreamsHeartbeat,
     StreamsHeartbeatResult,
 )
-from broker.coordinators.groups.streams_settings import StreamsRules
-from broker.coordinators.runtime.machine import Ticket, Turn
+from broker.coordinators.groups.streams_settings import StreamsGroupSettings
+from broker.coordinators.runtime.machine import RequestTicket, Turn
 
 
 class StreamsKind(GroupKind[StreamsGroup]):
@@ -41,7 +41,7 @@ class StreamsKind(GroupKind[StreamsGroup]):
         return StreamsGroup(group_id)
 
     def restore(self, group: StreamsGroup, now_ms: int) -> None:
-        rules = self._rules(group.group_id)
+        rules = self._group_settings(group.group_id)
         for member_id in group.members:
             heartbeat.set_deadlines(group, member_id, rules, now_ms)
         group.expire_unknown_members(now_ms)
@@ -61,7 +61,7 @@ class StreamsKind(GroupKind[StreamsGroup]):
         }
 
     def join(
-        self, group: StreamsGroup, request: JoinRequest, ticket: Ticket, turn: Turn[Record]
+        self, group: StreamsGroup, request: JoinRequest, ticket: RequestTicket, turn: Turn[Record]
     ) -> None:
         """Respond to JoinGroup. An empty group becomes a classic one."""
         if group.members:
@@ -69,7 +69,9 @@ class StreamsKind(GroupKind[StreamsGroup]):
         else:
             replace_by_classic(group, request, ticket, turn, self._context)
 
-    def _heartbeat(self, request: StreamsHeartbeat, ticket: Ticket, turn: Turn[Record]) -> None:
+    def _heartbeat(
+        self, request: StreamsHeartbeat, ticket: RequestTicket, turn: Turn[Record]
+    ) -> None:
         """Respond to a heartbeat.
 
         A member of a group that does not exist gets UNKNOWN_MEMBER_ID, and joins again.
@@ -83,24 +85,26 @@ class StreamsKind(GroupKind[StreamsGroup]):
             heartbeat.record_shutdown_request(group, request, turn)
             turn.respond(ticket, StreamsHeartbeatResult(request.member_epoch, 0, {}))
             return
-        view, rules = self._context.topics(), self._rules(group_id)
+        view, rules = self._context.topics(), self._group_settings(group_id)
         turn.respond(ticket, heartbeat.decide_heartbeat(group, request, view, turn, rules))
         if is_free and former is not None:
             turn.records[:0] = former.tombstones()
         self._context.groups[group_id] = group
 
     def _store_description(
-        self, request: StoreDescription, ticket: Ticket, turn: Turn[Record]
+        self, request: StoreDescription, ticket: RequestTicket, turn: Turn[Record]
     ) -> None:
         turn.records += description_records(self.existing_group(request.group_id), request)
         turn.respond(ticket, None)
 
-    def _describe(self, request: DescribeStreams, ticket: Ticket, turn: Turn[Record]) -> None:
+    def _describe(
+        self, request: DescribeStreams, ticket: RequestTicket, turn: Turn[Record]
+    ) -> None:
         group = self.existing_group(request.group_id)
         turn.respond(
             ticket,
             (group.with_records_replayed(()), group.configuration(self._context.topics())),
         )
 
-    def _rules(self, group_id: str) -> StreamsRules:
+    def _group_settings(self, group_id: str) -> StreamsGroupSettings:
         return self._settings.streams_rules(self._context.configs(group_id))

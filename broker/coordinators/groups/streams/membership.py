@@ -10,7 +10,7 @@ from broker.coordinators.groups.modern.group import (
     JOIN_EPOCH,
     LEAVE_EPOCH,
     STATIC_LEAVE_EPOCH,
-    pause_before_change,
+    yield_before_join_or_leave,
 )
 from broker.coordinators.groups.modern.reconciliation import check_epoch
 from broker.coordinators.groups.modern.records import (
@@ -124,7 +124,7 @@ def remove(group: StreamsGroup, member_ids: Collection[str]) -> list[ModernRecor
 
     Another member's next heartbeat reassigns the tasks.
     """
-    pause_before_change()
+    yield_before_join_or_leave()
     for member_id in member_ids:
         group.forget(member_id)
     return [group.next_epoch_record(), *group.member_tombstones(member_ids)]

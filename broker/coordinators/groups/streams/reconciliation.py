@@ -14,7 +14,13 @@ from broker.coordinators.groups.modern.reconciliation import reconcile
 from broker.coordinators.groups.modern.records import MemberState
 from broker.coordinators.groups.streams.group import StreamsGroup
 from broker.coordinators.groups.streams.records import CurrentTasks
-from broker.coordinators.groups.streams.topology import ACTIVE, NO_TASKS, STANDBY, TaskCopy, Tasks
+from broker.coordinators.groups.streams.topology import (
+    ACTIVE,
+    NO_TASKS,
+    STANDBY,
+    Tasks,
+    TaskWithRole,
+)
 
 
 def next_tasks(
@@ -64,9 +70,9 @@ def _as_standby(tasks: Tasks) -> Tasks:
     return frozenset((task, STANDBY) for task, role in tasks if role == ACTIVE)
 
 
-def _tasks_held_by_others(group: StreamsGroup, member_id: str, wanted: Tasks) -> set[TaskCopy]:
+def _tasks_held_by_others(group: StreamsGroup, member_id: str, wanted: Tasks) -> set[TaskWithRole]:
     """Return the tasks in `wanted` that another member must revoke first."""
-    blocked: set[TaskCopy] = set()
+    blocked: set[TaskWithRole] = set()
     if not wanted:
         return blocked
     process_id = group.members[member_id].process_id

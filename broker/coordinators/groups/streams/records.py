@@ -30,8 +30,8 @@ from broker.coordinators.groups.streams.topology import (
     NO_TASKS,
     STANDBY,
     Task,
-    TaskCopy,
     Tasks,
+    TaskWithRole,
     Topology,
     by_subtopology,
     read_topology,
@@ -66,7 +66,7 @@ class StoredGroup(StoredEpoch):
     assignor_settings: tuple[tuple[str, str], ...] = ()
     described_topology_epoch: int | None = None
     """The epoch of the topology if its description is stored."""
-    undescribed_topology_epoch: int | None = None
+    oversized_description_topology_epoch: int | None = None
     """The topology's epoch if its description was too large to store, else None."""
 
 
@@ -86,7 +86,7 @@ class StoredMember:
 
 
 @dataclass(frozen=True, slots=True)
-class CurrentTasks(MemberAssignment[TaskCopy]):
+class CurrentTasks(MemberAssignment[TaskWithRole]):
     """The tasks of a member, and its epoch."""
 
     active_since: Mapping[Task, int] = field(default_factory=dict)
@@ -121,7 +121,7 @@ def _write_group(group: StoredGroup) -> group_value.StreamsGroupMetadataValue:
         number(group.ready_topology_epoch),
         [group_value.LastAssignmentConfig(*pair) for pair in group.assignor_settings],
         number(group.described_topology_epoch),
-        number(group.undescribed_topology_epoch),
+        number(group.oversized_description_topology_epoch),
     )
 
 

@@ -10,7 +10,7 @@ from broker.coordinators.groups.kind import KindRequest
 from broker.coordinators.groups.modern.group import JOIN_EPOCH, STATIC_LEAVE_EPOCH
 from broker.coordinators.groups.stored import TEXT_BYTES_MAX, all_fit_in_record
 from broker.coordinators.groups.streams.configuration import Configuration, Status
-from broker.coordinators.groups.streams.endpoints import EndpointRow
+from broker.coordinators.groups.streams.endpoints import MemberEndpointPartitions
 from broker.coordinators.groups.streams.group import StreamsGroup
 from broker.coordinators.groups.streams.records import Endpoint
 from broker.coordinators.groups.streams.topology import (
@@ -37,7 +37,7 @@ class StreamsHeartbeatResult:
     assignment: Tasks | None = None
     """The member's tasks, or None if the member already has this assignment."""
     endpoint_epoch: int = 0
-    endpoints: tuple[EndpointRow, ...] | None = None
+    endpoints: tuple[MemberEndpointPartitions, ...] | None = None
     """The partitions of each endpoint, or None if the member already has this table."""
     needs_description: bool = False
     missing_topics: tuple[ManagedTopic, ...] = ()
@@ -124,7 +124,7 @@ class DescribeStreams(KindRequest[tuple[StreamsGroup, Configuration]]):
     group_id: str
 
 
-def check_level(state: ClusterState) -> None:
+def check_metadata_version(state: ClusterState) -> None:
     """Raise UNSUPPORTED_VERSION if the cluster's `metadata.version` is too low for streams groups.
 
     Brokers of older releases would skip the records of such groups.

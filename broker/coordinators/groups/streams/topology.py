@@ -14,9 +14,9 @@ from ottla.protocol.messages import streams_group_topology_value as stored
 
 Task: TypeAlias = tuple[str, int]
 """A subtopology, and the index of the partitions that the task reads."""
-TaskCopy: TypeAlias = tuple[Task, bool]
+TaskWithRole: TypeAlias = tuple[Task, bool]
 """A task and its role. The active copy processes records. A standby copy follows the changelogs."""
-Tasks: TypeAlias = frozenset[TaskCopy]
+Tasks: TypeAlias = frozenset[TaskWithRole]
 TaskOffsets: TypeAlias = Mapping[Task, int]
 """For each task, the sum of the offsets in its changelogs."""
 

@@ -20,7 +20,7 @@ from broker.server.settings.kafka.draft import ConversionDraft
 from broker.server.settings.kafka.listeners import convert_listeners
 from broker.server.settings.kafka.quorum import convert_quorum
 from broker.server.settings.kafka.security import convert_security
-from broker.server.settings.kafka.variables import AFFECTS_SAFETY, WHOLE_FILE_VARIABLE
+from broker.server.settings.kafka.variables import SAFETY_PROPERTY_PATTERN, WHOLE_FILE_VARIABLE
 from broker.settings.declared import declared_settings
 from broker.settings.kafka import KAFKA_ALIASES, explain_kafka_setting
 from broker.settings.listener_names import spec_of
@@ -213,7 +213,11 @@ def _drop_unknown(draft: ConversionDraft, name: str) -> None:
         "client.passwords",
     )
     if name == WHOLE_FILE_VARIABLE:
-        report = draft.refuse if AFFECTS_SAFETY.search(draft.values[name]) else draft.notes.append
+        report = (
+            draft.refuse
+            if SAFETY_PROPERTY_PATTERN.search(draft.values[name])
+            else draft.notes.append
+        )
         report(
             f"{name}: Ottla reads one setting from each variable; replace each line with a "
             "variable, such as KAFKA_LOG_RETENTION_HOURS for log.retention.hours"

@@ -2,7 +2,7 @@
 
 In Ottla, `listeners` contains only the listeners for clients, and this step keeps those. It removes
 Kafka's controller listeners from the setting. quorum.py then derives Ottla's listeners between
-nodes from the returned `Listeners`.
+nodes from the returned `KafkaListeners`.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from broker.server.settings.kafka.draft import ConversionDraft
 from storage.process.setting_fields import LISTENER_PREFIX
 
 _PROTOCOL_MAP: Final = "listener.security.protocol.map"
-_ADVERTISED: Final = "advertised.listeners"
+_ADVERTISED_LISTENERS_SETTING: Final = "advertised.listeners"
 
 
 @dataclass(frozen=True, slots=True)
-class Listeners:
+class KafkaListeners:
     """The facts about Kafka's listeners that the later steps of the conversion need."""
 
     clients: list[ListenerAddress]
@@ -33,11 +33,11 @@ class Listeners:
     inter_broker: ListenerAddress | None
     advertised_hosts: dict[str, str]
     """The advertised host of each listener, by the listener's name."""
-    protects_nodes: bool
+    needs_inter_node_security: bool
     """Whether Kafka uses TLS or SASL between nodes, and the user has not set allow.plaintext."""
 
 
-def convert_listeners(draft: ConversionDraft, hostname: str | None) -> Listeners:
+def convert_listeners(draft: ConversionDraft, hostname: str | None) -> KafkaListeners:
     """Keep the address and protocol of each client listener. `hostname` fills an empty host."""
     values = draft.values
     accepts_plaintext = values.get("allow.plaintext", "").lower() == "true"
@@ -53,7 +53,7 @@ def convert_listeners(draft: ConversionDraft, hostname: str | None) -> Listeners
         controller_names.append("CONTROLLER")
     protocols = _protocols_by_listener(draft, controller_names)
     bound = _parse(draft, "listeners", protocols)
-    advertised = _parse(draft, _ADVERTISED, protocols)
+    advertised = _parse(draft, _ADVERTISED_LISTENERS_SETTING, protocols)
     named = {listener.name for listener in advertised}
     advertised += [
         _with_host(listener, "") if is_wildcard(listener.address.host) else listener
@@ -69,17 +69,17 @@ def convert_listeners(draft: ConversionDraft, hostname: str | None) -> Listeners
         for listener in advertised
     ):
         draft.notes.append(
-            f"{_ADVERTISED}: a listener names no host, so clients receive {hostname}"
+            f"{_ADVERTISED_LISTENERS_SETTING}: a listener names no host, so clients receive {hostname}"
         )
     advertised = [
         _with_host(listener, listener.address.host or hostname or "") for listener in advertised
     ]
 
-    for name in ("listeners", _ADVERTISED, _PROTOCOL_MAP):
+    for name in ("listeners", _ADVERTISED_LISTENERS_SETTING, _PROTOCOL_MAP):
         values.pop(name, None)
     if is_broker:
         values["listeners"] = _format_listeners(clients)
-        values[_ADVERTISED] = _format_listeners(
+        values[_ADVERTISED_LISTENERS_SETTING] = _format_listeners(
             [listener for listener in advertised if listener.name not in controller_names]
         )
         values[_PROTOCOL_MAP] = ",".join(
@@ -99,7 +99,7 @@ def convert_listeners(draft: ConversionDraft, hostname: str | None) -> Listeners
         *controller_names,
         inter_broker.name if inter_broker else inter_broker_name,
     ]
-    return Listeners(
+    return KafkaListeners(
         clients,
         next(
             (listener for name in controller_names for listener in bound if listener.name == name),
@@ -107,7 +107,7 @@ def convert_listeners(draft: ConversionDraft, hostname: str | None) -> Listeners
         ),
         inter_broker,
         {listener.name: listener.address.host for listener in advertised},
-        protects_nodes=not accepts_plaintext
+        needs_inter_node_security=not accepts_plaintext
         and any(
             protocols.get(listener_name, listener_name).startswith(("SSL", "SASL"))
             for listener_name in node_listener_names
@@ -140,10 +140,12 @@ def _convert_host_and_port(draft: ConversionDraft) -> None:
     if not values.get("listeners"):
         values["listeners"] = f"PLAINTEXT://{host}:{port}"
     public_host, public_port = values.get("advertised.host.name"), values.get("advertised.port")
-    if not values.get(_ADVERTISED) and (public_host or public_port):
-        values[_ADVERTISED] = f"PLAINTEXT://{public_host or host}:{public_port or port}"
+    if not values.get(_ADVERTISED_LISTENERS_SETTING) and (public_host or public_port):
+        values[_ADVERTISED_LISTENERS_SETTING] = (
+            f"PLAINTEXT://{public_host or host}:{public_port or port}"
+        )
     for name in ("host.name", "port", "advertised.host.name", "advertised.port"):
-        draft.drop(name, f"listeners and {_ADVERTISED} contain the addresses")
+        draft.drop(name, f"listeners and {_ADVERTISED_LISTENERS_SETTING} contain the addresses")
 
 
 def _protocols_by_listener(draft: ConversionDraft, controller_names: list[str]) -> dict[str, str]:
@@ -163,7 +165,7 @@ def _parse(
     entries = [f"{name}:{protocol}" for name, protocol in protocols.items()]
     for text in draft.items(setting):
         name, separator, address = text.partition("://")
-        with draft.collect_problems("listeners", _ADVERTISED):
+        with draft.collect_problems("listeners", _ADVERTISED_LISTENERS_SETTING):
             renamed = f"{_normalize_name(name)}://{address}" if separator else text
             listeners.append(parse_listener(renamed, setting, entries))
     return listeners

@@ -18,7 +18,7 @@ from typing import Final
 
 from broker.ports.addresses import Address, is_loopback, is_wildcard, parse_address
 from broker.server.settings.kafka.draft import ConversionDraft
-from broker.server.settings.kafka.listeners import Listeners
+from broker.server.settings.kafka.listeners import KafkaListeners
 from broker.server.settings.kafka.variables import SINGLE_BROKER_DEFAULTS
 from broker.settings.addresses import AddressSettings
 from ottla.core.errors import ConfigError
@@ -27,10 +27,10 @@ _USUAL_CONTROLLER_PORT: Final = 9093
 _PORT_MAX: Final = 65535
 _PORT_SHIFT: Final = 500
 _LOOPBACK: Final = "127.0.0.1"
-_VOTERS: Final = "controller.quorum.voters"
-_BOOTSTRAP: Final = "controller.quorum.bootstrap.servers"
-_CERTIFICATE: Final = "internal.ssl.certificate.location"
-_OFFSETS_FACTOR: Final = "offsets.topic.replication.factor"
+_VOTERS_SETTING: Final = "controller.quorum.voters"
+_BOOTSTRAP_SERVERS_SETTING: Final = "controller.quorum.bootstrap.servers"
+_CERTIFICATE_SETTING: Final = "internal.ssl.certificate.location"
+_OFFSETS_REPLICATION_SETTING: Final = "offsets.topic.replication.factor"
 _USUAL_FIRST_BROKER_IDS: Final = (0, 1, 1001)
 _NUMBERED_BROKER_HOST: Final = re.compile(r"(?i)(kafka|broker)[-_]?0*[2-9]")
 """Matches a host such as kafka2.
@@ -40,7 +40,7 @@ Brokers that use ZooKeeper need no id, so the host name may be the only sign of 
 
 
 def convert_quorum(
-    draft: ConversionDraft, listeners: Listeners, *, guesses_lone_broker: bool
+    draft: ConversionDraft, listeners: KafkaListeners, *, guesses_lone_broker: bool
 ) -> None:
     """Convert the node's roles, its controllers and the listeners between nodes.
 
@@ -48,11 +48,13 @@ def convert_quorum(
     """
     if "internal.listener" not in draft.values:
         given = AddressSettings(
-            controller_quorum_voters=tuple(draft.items(_VOTERS)),
-            controller_quorum_bootstrap_servers=tuple(draft.items(_BOOTSTRAP)),
+            controller_quorum_voters=tuple(draft.items(_VOTERS_SETTING)),
+            controller_quorum_bootstrap_servers=tuple(draft.items(_BOOTSTRAP_SERVERS_SETTING)),
         )
-        draft.values |= {_VOTERS: "", _BOOTSTRAP: ""}
-        with draft.collect_problems(_VOTERS, _BOOTSTRAP, "internal.listener", "raft.listener"):
+        draft.values |= {_VOTERS_SETTING: "", _BOOTSTRAP_SERVERS_SETTING: ""}
+        with draft.collect_problems(
+            _VOTERS_SETTING, _BOOTSTRAP_SERVERS_SETTING, "internal.listener", "raft.listener"
+        ):
             _set_node_addresses(draft, listeners, given, guesses_lone_broker)
     _check_node_security(draft, listeners)
     if draft.items("process.roles") == ["broker"]:
@@ -61,21 +63,23 @@ def convert_quorum(
         draft.values.setdefault("controller.quorum.auto.join.enable", "true")
 
 
-def _check_node_security(draft: ConversionDraft, listeners: Listeners) -> None:
+def _check_node_security(draft: ConversionDraft, listeners: KafkaListeners) -> None:
     """Allow plaintext between machines only if Kafka used it there, or if the user accepts it."""
     hosts = []
     for name in ("internal.listener", "raft.listener"):
         if name in draft.values:
             with draft.collect_problems(name):
                 hosts.append(parse_address(draft.values[name], name).host)
-    if draft.values.get(_CERTIFICATE):
+    if draft.values.get(_CERTIFICATE_SETTING):
         return
     is_open = not all(map(is_loopback, hosts))
-    if listeners.protects_nodes and (is_open or not hosts):  # no hosts: the voters are not known
+    if listeners.needs_inter_node_security and (
+        is_open or not hosts
+    ):  # no hosts: the voters are not known
         draft.refuse(
             "Kafka's nodes use TLS or SASL with each other. For that, Ottla's nodes on several "
             "machines need certificates: "
-            f"set {_CERTIFICATE}, internal.ssl.key.location and internal.ssl.ca.location "
+            f"set {_CERTIFICATE_SETTING}, internal.ssl.key.location and internal.ssl.ca.location "
             "('ottla certs' issues them), or accept open connections with allow.plaintext=true",
             "internal.listener",
         )
@@ -84,7 +88,10 @@ def _check_node_security(draft: ConversionDraft, listeners: Listeners) -> None:
 
 
 def _set_node_addresses(
-    draft: ConversionDraft, listeners: Listeners, given: AddressSettings, guesses_lone_broker: bool
+    draft: ConversionDraft,
+    listeners: KafkaListeners,
+    given: AddressSettings,
+    guesses_lone_broker: bool,
 ) -> None:
     node_id, voters = draft.number("node.id", 1), given.voters()
     roles = draft.items("process.roles")
@@ -99,17 +106,17 @@ def _set_node_addresses(
             node_id: _sole_voter_address(draft, listeners, given.controllers(), guesses_lone_broker)
         }
     if node_id not in voters:
-        raise ConfigError(f"{_VOTERS} lacks this controller; add it, or correct node.id")
+        raise ConfigError(f"{_VOTERS_SETTING} lacks this controller; add it, or correct node.id")
     _set_controller_addresses(draft, listeners, node_id, voters)
 
 
 def _set_broker_addresses(
-    draft: ConversionDraft, listeners: Listeners, controllers: list[Address]
+    draft: ConversionDraft, listeners: KafkaListeners, controllers: list[Address]
 ) -> None:
     if not controllers:
-        raise ConfigError(f"{_VOTERS} is missing; name every controller as id@host:port")
+        raise ConfigError(f"{_VOTERS_SETTING} is missing; name every controller as id@host:port")
     controllers = [_dialable_address(address) for address in controllers]
-    draft.values[_BOOTSTRAP] = ",".join(map(str, controllers))
+    draft.values[_BOOTSTRAP_SERVERS_SETTING] = ",".join(map(str, controllers))
     if (inter_broker := listeners.inter_broker) is not None:
         host, port = _with_shifted_port(inter_broker.address)
         is_local = all(is_loopback(address.host) for address in controllers)
@@ -120,7 +127,7 @@ def _set_broker_addresses(
 
 
 def _set_controller_addresses(
-    draft: ConversionDraft, listeners: Listeners, node_id: int, voters: dict[int, Address]
+    draft: ConversionDraft, listeners: KafkaListeners, node_id: int, voters: dict[int, Address]
 ) -> None:
     voters = {voter_id: _dialable_address(address) for voter_id, address in voters.items()}
     own_address, inter_broker = voters[node_id], listeners.inter_broker
@@ -136,7 +143,9 @@ def _set_controller_addresses(
             inter_broker.address.host,
             listeners.advertised_hosts[inter_broker.name],
         )
-        lacks_tls = listeners.protects_nodes and not draft.values.get(_CERTIFICATE)
+        lacks_tls = listeners.needs_inter_node_security and not draft.values.get(
+            _CERTIFICATE_SETTING
+        )
         if any(map(is_loopback, hosts)) or lacks_tls:
             own_address = Address(
                 own_address.host if is_loopback(own_address.host) else _LOOPBACK, bound.port
@@ -147,14 +156,14 @@ def _set_controller_addresses(
             )
             # Testcontainers lowers only this factor, so the other internal topics get one replica
             # too.
-            if draft.number(_OFFSETS_FACTOR, 3) == 1:
+            if draft.number(_OFFSETS_REPLICATION_SETTING, 3) == 1:
                 default_to_one_replica(draft)
     bound = _set_internal_listener(draft, bound, own_address)
     draft.values.setdefault("raft.listener", str(_with_shifted_port(bound)))
-    draft.values[_VOTERS] = ",".join(
+    draft.values[_VOTERS_SETTING] = ",".join(
         f"{voter_id}@{_with_shifted_port(address)}" for voter_id, address in voters.items()
     )
-    draft.values[_BOOTSTRAP] = ",".join(map(str, voters.values()))
+    draft.values[_BOOTSTRAP_SERVERS_SETTING] = ",".join(map(str, voters.values()))
     if len(voters) > 1:
         draft.notes.append(
             f"the other controllers must also reach {_with_shifted_port(own_address)} "
@@ -176,7 +185,7 @@ def _set_internal_listener(draft: ConversionDraft, bound: Address, public: Addre
 
 def _sole_voter_address(
     draft: ConversionDraft,
-    listeners: Listeners,
+    listeners: KafkaListeners,
     bootstrap: list[Address],
     guesses_lone_broker: bool,
 ) -> Address:
@@ -206,18 +215,18 @@ def _sole_voter_address(
         is_alone &= (
             guesses_lone_broker and len(zookeepers) == 1 and node_id in _USUAL_FIRST_BROKER_IDS
         )
-        if _OFFSETS_FACTOR not in draft.values:
+        if _OFFSETS_REPLICATION_SETTING not in draft.values:
             is_alone &= not any(
                 map(_NUMBERED_BROKER_HOST.search, listeners.advertised_hosts.values())
             )
     if not is_alone:
         raise ConfigError(
-            f"{_VOTERS} is missing, and this node may be one of several. Name the same controllers "
+            f"{_VOTERS_SETTING} is missing, and this node may be one of several. Name the same controllers "
             f"on every node, as in 1@host1:{port},2@host2:{port},3@host3:{port}. For a cluster of "
             f"one node, set it to {node_id}@localhost:{port}"
         )
     draft.notes.append(
-        f"this node forms a cluster of its own; if it is one of several, set {_VOTERS} on each"
+        f"this node forms a cluster of its own; if it is one of several, set {_VOTERS_SETTING} on each"
     )
     if not bootstrap:  # the source names no address at which another broker could join
         default_to_one_replica(draft)

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from broker.server.settings import NodeSettings
 from broker.server.settings.kafka.conversion import PLACEHOLDER_CLUSTER_ID, convert
 from broker.settings.declared import declared_settings
-from broker.settings.kafka import UNSOLVED_MARKER
+from broker.settings.kafka import INCOMPLETE_CONVERSION_KEY
 from broker.settings.listener_names import spec_of
 from broker.settings.toml_text import assignment
 from ottla.core.configs.config_spec import ConfigType
@@ -59,7 +59,9 @@ def report(text: str, path: str, hostname: str) -> str:
     lines += _section("Secrets, which you must copy into this file", secrets)
     lines += _section("Problems, which you must solve in a copy of Kafka's file", result.problems)
     if count := len(secrets) + len(result.problems):
-        lines.append(f"{UNSOLVED_MARKER} = {count}  # no node starts while this line is here")
+        lines.append(
+            f"{INCOMPLETE_CONVERSION_KEY} = {count}  # no node starts while this line is here"
+        )
     advice = "save these lines as node.toml, complete what is missing, and use that file"
     if result.problems:
         advice = "solve the problems above, and run this command again"

@@ -18,8 +18,8 @@ from broker.server.settings.kafka.variables import CHECK_REVOCATION_OPTION
 from ottla.core.text.properties import jaas_options
 from storage.process.setting_fields import LISTENER_PREFIX
 
-_MECHANISMS: Final = "sasl.enabled.mechanisms"
-_REAUTH: Final = "connections.max.reauth.ms"
+_MECHANISMS_SETTING: Final = "sasl.enabled.mechanisms"
+_REAUTH_SETTING: Final = "connections.max.reauth.ms"
 _ACL_AUTHORIZERS: Final = (
     STANDARD_AUTHORIZER,
     "kafka.security.authorizer.AclAuthorizer",
@@ -59,7 +59,7 @@ def convert_security(draft: ConversionDraft, clients: list[ListenerAddress]) -> 
     _convert_users(draft, with_sasl)
     _convert_authorizer(draft)
     for name, value in list(draft.values.items()):
-        if name.endswith(_MECHANISMS):
+        if name.endswith(_MECHANISMS_SETTING):
             offered = (
                 mechanism
                 for mechanism in map(str.upper, draft.items(name))
@@ -91,13 +91,13 @@ def _report_unsupported(draft: ConversionDraft, name: str, reason: str) -> None:
     draft.refuse(f"{name}: {reason}; remove the setting if you accept a cluster without it")
 
 
-def _prefix(listener: ListenerAddress) -> str:
+def _listener_setting_prefix(listener: ListenerAddress) -> str:
     return f"{LISTENER_PREFIX}{listener.name.lower()}."
 
 
 def _effective_name(draft: ConversionDraft, listener: ListenerAddress, name: str) -> str:
     """Return the name of the listener's own setting if it exists, or else `name`."""
-    own_name = _prefix(listener) + name
+    own_name = _listener_setting_prefix(listener) + name
     return own_name if own_name in draft.values else name
 
 
@@ -105,7 +105,7 @@ def _convert_stores(draft: ConversionDraft, listener: ListenerAddress) -> None:
     _convert_store(draft, listener, "ssl.keystore", "ssl.certificate.location", "ssl.key.location")
     client_auth = _effective_name(draft, listener, "ssl.client.auth")
     if listener.uses_sasl:  # As in Kafka, a SASL listener ignores the node-wide ssl.client.auth.
-        client_auth = _prefix(listener) + "ssl.client.auth"
+        client_auth = _listener_setting_prefix(listener) + "ssl.client.auth"
     if draft.values.get(client_auth, "none").lower() != "none":
         _convert_store(draft, listener, "ssl.truststore", "ssl.ca.location")
 
@@ -118,7 +118,7 @@ def _convert_store(
     If the listener has its own store, the per-listener settings are set. Falling back to the
     node-wide files could make the listener trust more certificates than it does in Kafka.
     """
-    values, prefix = draft.values, _prefix(listener)
+    values, prefix = draft.values, _listener_setting_prefix(listener)
     has_own = any(
         f"{prefix}{store}.{part}" in values for part in ("location", "key", "certificates")
     )
@@ -151,7 +151,7 @@ def _mechanisms(draft: ConversionDraft, listener: ListenerAddress) -> list[str]:
     """Return the listener's SASL mechanisms. Kafka's default is Kerberos."""
     return [
         mechanism.upper()
-        for mechanism in draft.items(_effective_name(draft, listener, _MECHANISMS))
+        for mechanism in draft.items(_effective_name(draft, listener, _MECHANISMS_SETTING))
     ] or ["GSSAPI"]
 
 
@@ -160,8 +160,10 @@ def _check_mechanisms(draft: ConversionDraft, listener: ListenerAddress) -> None
     lacking = [mechanism for mechanism in mechanisms if mechanism not in MECHANISMS]
     sentence = f"listener {listener.name} offers {', '.join(lacking)}, which Ottla does not have"
     if lacking == mechanisms:
-        name = _effective_name(draft, listener, _MECHANISMS)
-        draft.refuse(f"{sentence}; set {name} to some of {', '.join(MECHANISMS)}", _MECHANISMS)
+        name = _effective_name(draft, listener, _MECHANISMS_SETTING)
+        draft.refuse(
+            f"{sentence}; set {name} to some of {', '.join(MECHANISMS)}", _MECHANISMS_SETTING
+        )
     elif lacking:
         draft.notes.append(f"{sentence}; its clients need one of the other mechanisms")
 
@@ -171,13 +173,17 @@ def _convert_reauthentication(draft: ConversionDraft, listener: ListenerAddress)
 
     Ottla has one time for all mechanisms of a listener. A time of 0 means never.
     """
-    names = [f"{_prefix(listener)}{mechanism.lower()}.{_REAUTH}" for mechanism in MECHANISMS]
+    names = [
+        f"{_listener_setting_prefix(listener)}{mechanism.lower()}.{_REAUTH_SETTING}"
+        for mechanism in MECHANISMS
+    ]
     names = [name for name in names if draft.number(name, 0) > 0]
     if names:
         times_ms = [
-            draft.number(name, 0) for name in (*names, _effective_name(draft, listener, _REAUTH))
+            draft.number(name, 0)
+            for name in (*names, _effective_name(draft, listener, _REAUTH_SETTING))
         ]
-        draft.values[_prefix(listener) + _REAUTH] = str(
+        draft.values[_listener_setting_prefix(listener) + _REAUTH_SETTING] = str(
             min(time_ms for time_ms in times_ms if time_ms > 0)
         )
     for name in names:
@@ -220,7 +226,7 @@ def _jaas_users(draft: ConversionDraft, listener: ListenerAddress) -> dict[str, 
 
     The general sasl.jaas.config is the section KafkaServer of a JAAS file, with all modules.
     """
-    own_name = f"{_prefix(listener)}plain.sasl.jaas.config"
+    own_name = f"{_listener_setting_prefix(listener)}plain.sasl.jaas.config"
     name = own_name if own_name in draft.values else "sasl.jaas.config"
     if "PLAIN" not in _mechanisms(draft, listener):
         return {}

@@ -41,7 +41,7 @@ _SIGNS_OF_BITNAMI: Final = re.compile(
     r"KAFKA_(CFG_(PROCESS_ROLES|ZOOKEEPER_CONNECT|NODE_ID|(ADVERTISED_)?LISTENERS)"
     r"|TLS_TYPE|TLS_CLIENT_AUTH|CERTIFICATE_PASSWORD|CLIENT_USERS)"
 )
-AFFECTS_SAFETY: Final = re.compile(
+SAFETY_PROPERTY_PATTERN: Final = re.compile(
     r"retention\.(ms|minutes|hours|bytes)|cleanup\.policy|unclean|super\.users|allow\.everyone"
     r"|ssl\.client\.auth|replication\.factor|min\.isr"
 )
@@ -54,7 +54,7 @@ _BITNAMI_ALIASES: Final = frozenset(
         *SINGLE_BROKER_DEFAULTS,
     }
 )
-"""The settings of AFFECTS_SAFETY that Bitnami's image reads with both prefixes."""
+"""The settings of SAFETY_PROPERTY_PATTERN that Bitnami's image reads with both prefixes."""
 _BITNAMI_NAMES: Final = {
     "kraft.cluster.id": "cluster.id",
     "certificate.password": "ssl.key.password",
@@ -118,7 +118,9 @@ def _read_variables(environment: Mapping[str, str], is_bitnami: bool) -> dict[st
             is_ambiguous = properties[name] != given[variable]
         else:
             is_alias = is_bitnami and name in _BITNAMI_ALIASES
-            is_ambiguous = is_foreign and not is_alias and bool(AFFECTS_SAFETY.search(name))
+            is_ambiguous = (
+                is_foreign and not is_alias and bool(SAFETY_PROPERTY_PATTERN.search(name))
+            )
         properties[variable.upper() if is_ambiguous else name] = given[variable]
     return properties
 

@@ -201,7 +201,7 @@ class DeadLetterWriter:
             raise ProtocolError(
                 ErrorCode.LEADER_NOT_AVAILABLE, f"{name}-{target.index} has no leader"
             )
-        records, count = await self._build(key, letters, copies=copies)
+        records, count = await self._build_letter_batch(key, letters, copies=copies)
         request = DeadLetterBatch(
             topic_id=topic.topic_id, partition=target.index, records=bytes(records)
         ).SerializeToString()
@@ -214,7 +214,7 @@ class DeadLetterWriter:
         self.written += count
         return count
 
-    async def _build(
+    async def _build_letter_batch(
         self, key: ShareKey, letters: list[Letter], *, copies: bool
     ) -> tuple[bytearray, int]:
         source = self._replicas.partition_by_id(key.topic_id, key.index)

@@ -41,8 +41,8 @@ _DEFAULT_TYPES: Final[dict[type, tuple[str, ...]]] = {
     list: ("array",),
     dict: ("map",),
 }
-_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-_ADVICE: Final = "pass the schema, as in Avro(schema_text)"
+_AVRO_NAME_PATTERN: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_PASS_SCHEMA_ADVICE: Final = "pass the schema, as in Avro(schema_text)"
 
 
 def derive_schema(kind: Any) -> Any:
@@ -69,7 +69,10 @@ def _node_schema(node: nodes.Type, named: dict[str, Any], place: str) -> Any:
             return _node_schema(nodes.type_info(type(node.values[0])), named, place)
         case nodes.EnumType():
             symbols = [member.value for member in node.cls]
-            if not all(isinstance(symbol, str) and _NAME.fullmatch(symbol) for symbol in symbols):
+            if not all(
+                isinstance(symbol, str) and _AVRO_NAME_PATTERN.fullmatch(symbol)
+                for symbol in symbols
+            ):
                 return _node_schema(nodes.type_info(type(symbols[0])), named, place)
             enum = {"type": "enum", "name": _avro_name(node.cls), "symbols": symbols}
             return enum if _register_name(node.cls, named) else enum["name"]
@@ -80,7 +83,7 @@ def _node_schema(node: nodes.Type, named: dict[str, Any], place: str) -> Any:
             return _record_schema(node.cls, node.fields, named)
         case nodes.CustomType() if is_pydantic(node.cls):
             return _record_schema(node.cls, _pydantic_fields(node.cls), named)
-    raise TypeError(f"the type of {place} implies no Avro schema; {_ADVICE}")
+    raise TypeError(f"the type of {place} implies no Avro schema; {_PASS_SCHEMA_ADVICE}")
 
 
 def _record_schema(cls: Any, fields: tuple[nodes.Field, ...], named: dict[str, Any]) -> Any:
@@ -144,5 +147,5 @@ def _register_name(cls: Any, named: dict[str, Any]) -> bool:
     name = _avro_name(cls)
     is_new = name not in named
     if named.setdefault(name, cls) != cls:
-        raise TypeError(f"two types have the name {name}; rename one, or {_ADVICE}")
+        raise TypeError(f"two types have the name {name}; rename one, or {_PASS_SCHEMA_ADVICE}")
     return is_new

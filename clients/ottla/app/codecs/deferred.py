@@ -21,7 +21,10 @@ Requests: TypeAlias = list[dict[str, Any]]
 
 The imports of a schema come before the schema.
 """
-_METHODS: Final = {"register": "register_schema_full_response", "look_up": "lookup_schema"}
+_REGISTRY_METHOD_BY_ACTION: Final = {
+    "register": "register_schema_full_response",
+    "look_up": "lookup_schema",
+}
 
 
 class _RecordingRegistry(SchemaRegistry):
@@ -67,7 +70,7 @@ def complete(data: bytes, requests: Requests, registry: SchemaRegistry) -> bytes
             for reference in request["schema"].get("references", ())
         ]
         schema = Schema.from_dict({**request["schema"], "references": references})
-        send = getattr(registry, _METHODS[request["action"]])
+        send = getattr(registry, _REGISTRY_METHOD_BY_ACTION[request["action"]])
         registered[request["subject"]] = send(request["subject"], schema, normalize_schemas=False)
     schema_id: int = registered[requests[-1]["subject"]].schema_id
     return data[:1] + schema_id.to_bytes(4) + data[5:]

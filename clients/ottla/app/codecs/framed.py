@@ -21,7 +21,7 @@ from ottla.core.errors import ConfigError
 from ottla.core.system.installation import install_command
 
 _PREFIX_BYTES: Final = 5
-_TOPICS_MAX: Final = 10_000
+_CACHED_WRITERS_MAX: Final = 10_000
 
 
 class Serde(Protocol):
@@ -48,7 +48,7 @@ class Framed:
         self._format = format
         self._serde = _create_serde(kind, format, registry)
         # A serializer remembers only one schema id, so each topic needs its own.
-        self._writer = lru_cache(_TOPICS_MAX)(self._new_writer)
+        self._writer = lru_cache(_CACHED_WRITERS_MAX)(self._new_writer)
 
     def check_writing(self) -> None:
         """Raise ConfigError if there is no schema to write with."""

@@ -41,14 +41,14 @@ _CLUSTER_REGISTRY_TIMEOUT_SECONDS: Final = 15
 
 The first request makes a broker load its registry, which is slow on a busy machine.
 """
-_WAIT_SECONDS: Final = 0.5
-_OPTIONAL_WAIT_SECONDS: Final = 3.0
+_SCHEMA_WAIT_SECONDS: Final = 0.5
+_OPTIONAL_SCHEMA_WAIT_SECONDS: Final = 3.0
 _RETRY_MS: Final = 500
 _REFUSAL_CACHE_MS: Final = 5_000
 """How long a refusal is remembered, and the longest pause after a denial."""
-_WARNING_SECONDS: Final = 30.0
-_REQUESTS_MAX: Final = 8
-_RESPONSES_MAX: Final = 10_000
+_WARNING_INTERVAL_SECONDS: Final = 30.0
+_CONCURRENT_REQUESTS_MAX: Final = 8
+_CACHED_RESPONSES_MAX: Final = 10_000
 _NOT_FOUND: Final = (40401, 40402, 40403)
 """The error codes for a missing subject, version and schema.
 
@@ -99,11 +99,11 @@ class SchemaPending(OttlaError):
 
     async def wait(self) -> None:
         """Wait until a retry may succeed, but at most half a second."""
-        await asyncio.wait([asyncio.wrap_future(self._done)], timeout=_WAIT_SECONDS)
+        await asyncio.wait([asyncio.wrap_future(self._done)], timeout=_SCHEMA_WAIT_SECONDS)
 
     def wait_sync(self) -> None:
         """Block the thread until a retry may succeed, but at most half a second."""
-        concurrent.futures.wait([self._done], _WAIT_SECONDS)
+        concurrent.futures.wait([self._done], _SCHEMA_WAIT_SECONDS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,7 +203,9 @@ class SchemaRegistry:
         earlier. So during a long outage only the first callers wait, and later callers give up at
         once.
         """
-        return time.monotonic() - min(began_at, self._unanswered_since) < _OPTIONAL_WAIT_SECONDS
+        return (
+            time.monotonic() - min(began_at, self._unanswered_since) < _OPTIONAL_SCHEMA_WAIT_SECONDS
+        )
 
     def renewed(self) -> SchemaRegistry:
         """Return a registry with the same settings, but without connections or cached responses."""
@@ -227,7 +229,7 @@ class SchemaRegistry:
                 if response.denial is not None:
                     raise SchemaPending(response.denial, concurrent.futures.Future())
                 return response.value
-            if key not in self._requests and len(self._requests) < _REQUESTS_MAX:
+            if key not in self._requests and len(self._requests) < _CONCURRENT_REQUESTS_MAX:
                 self._unanswered_since = min(self._unanswered_since, time.monotonic())
                 threading.Thread(
                     target=self._request,
@@ -262,7 +264,7 @@ class SchemaRegistry:
                     response = replace(response, expiry=expiry, backoff=backoff)
                 else:
                     self._unanswered_since = math.inf
-                if len(self._responses) >= _RESPONSES_MAX:
+                if len(self._responses) >= _CACHED_RESPONSES_MAX:
                     del self._responses[next(iter(self._responses))]
                 self._responses[key] = response
             done = self._requests.pop(key)
@@ -285,7 +287,7 @@ class SchemaRegistry:
                 if self.is_of_cluster and self._client is client:
                     self._client = None  # the next request may choose another broker
                 if time.monotonic() >= self._next_warning:
-                    self._next_warning = time.monotonic() + _WARNING_SECONDS
+                    self._next_warning = time.monotonic() + _WARNING_INTERVAL_SECONDS
                     logger.warning(
                         "%s; the records that need it wait", denial or self._describe_outage()
                     )

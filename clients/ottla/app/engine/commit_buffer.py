@@ -48,7 +48,7 @@ AHEAD_SECONDS_MAX: Final = 1.0
 
 This limits the work that is repeated after a crash.
 """
-_EXPIRY_NOTICE_SECONDS: Final = 0.5
+_WAIT_TO_DETECT_EXPIRY_SECONDS: Final = 0.5
 
 
 class CommitBuffer:
@@ -138,7 +138,7 @@ class CommitBuffer:
                 # The process may have been frozen, and another member may own its partitions by
                 # now. Give the consumer time to notice an expired membership. Otherwise outdated
                 # answers could be written after the answers of the new owner.
-                await asyncio.sleep(_EXPIRY_NOTICE_SECONDS)
+                await asyncio.sleep(_WAIT_TO_DETECT_EXPIRY_SECONDS)
             self._is_due.clear()
             batch, self._batch = self._batch, CommitBatch()
             waiters, self._waiters = self._waiters, []

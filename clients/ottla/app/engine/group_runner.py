@@ -32,14 +32,14 @@ _JOIN_SECONDS: Final = 1.0
 
 A rebalance can take much longer, and is no failure.
 """
-_PREPARE_SECONDS: Final = 10.0
+_END_OFFSETS_WAIT_SECONDS: Final = 10.0
 """How long `start` waits for the end offsets of the topics.
 
 With `auto.offset.reset=latest`, a record that is sent before these offsets are known would be
 skipped.
 """
 _BACKOFF_MS_MAX: Final = 10_000
-_RECURRING_SECONDS: Final = 30.0
+_REPORT_RECURRING_ERROR_SECONDS: Final = 30.0
 """How long the health check keeps reporting an error that tends to recur.
 
 A damaged batch, or a second instance with the same id, can end each new session too.
@@ -53,7 +53,7 @@ _PROTOCOL_MISMATCH_ADVICE: Final = (
     "group's name; choose another name with group=, stop those consumers, or set their strategy "
     "in config (the app's default is cooperative-sticky)"
 )
-_ADVICE: Final = {
+_ADVICE_BY_ERROR_TEXT: Final = {
     "group.instance.id": _DUPLICATE_INSTANCE_ID_ADVICE,
     "instance id": _DUPLICATE_INSTANCE_ID_ADVICE,
     "inconsistent group protocol": _PROTOCOL_MISMATCH_ADVICE,
@@ -87,7 +87,7 @@ class GroupRunner:
         session = await self._open()
         opened_at = prepared_at = time.monotonic()
         while not session.has_joined and time.monotonic() < prepared_at + _JOIN_SECONDS:
-            if session.is_preparing and time.monotonic() < opened_at + _PREPARE_SECONDS:
+            if session.is_preparing and time.monotonic() < opened_at + _END_OFFSETS_WAIT_SECONDS:
                 prepared_at = time.monotonic()
             await asyncio.wait([session.failure], timeout=0.01)
             if session.failure.done():
@@ -155,7 +155,7 @@ class GroupRunner:
         self._last_failure = _describe_failure(error)
         if _DUPLICATE_INSTANCE_ID_ADVICE in self._last_failure or isinstance(error, DamagedBatch):
             self._recurring_problem = self._last_failure
-            self._recurring_until = time.monotonic() + _RECURRING_SECONDS
+            self._recurring_until = time.monotonic() + _REPORT_RECURRING_ERROR_SECONDS
         logger.warning(
             "listener %s joins its group again, and continues at the committed offsets: %s",
             self._listener.name,
@@ -168,4 +168,7 @@ def _describe_failure(error: BaseException) -> str:
     if not isinstance(error, KafkaException):
         return str(error)
     text = str(error.args[0].str())
-    return next((f"{text}: {tip}" for part, tip in _ADVICE.items() if part in text.lower()), text)
+    return next(
+        (f"{text}: {tip}" for part, tip in _ADVICE_BY_ERROR_TEXT.items() if part in text.lower()),
+        text,
+    )

@@ -31,7 +31,7 @@ from confluent_kafka.admin import AdminClient
 from ottla.app.engine.bookmark import Bookmark
 from ottla.app.engine.partition_queue import Partition
 
-_CHECK_SECONDS: Final = 0.25
+_RELEASE_CHECK_INTERVAL_SECONDS: Final = 0.25
 _REQUEST_SECONDS: Final = 1.0
 
 
@@ -78,7 +78,7 @@ class HeldPartitions:
 
     def pop_released(self) -> dict[Partition, Bookmark]:
         """Remove the partitions whose wait has ended, and return them with their bookmarks."""
-        if not self.since or time.monotonic() - self._checked_at < _CHECK_SECONDS:
+        if not self.since or time.monotonic() - self._checked_at < _RELEASE_CHECK_INTERVAL_SECONDS:
             return {}
         members = self._members()  # read first, since a holder commits before it leaves
         free = {}

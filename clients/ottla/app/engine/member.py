@@ -58,12 +58,12 @@ _POSITION_REPORT_SECONDS: Final = 0.5
 _PROBE_SECONDS: Final = 4.0
 _FAILED_PROBES_MAX: Final = 3
 _BLOCKED_SECONDS: Final = _FAILED_PROBES_MAX * _PROBE_SECONDS
-_CLOSING_SECONDS: Final = 0.5
+_JOB_WAIT_AFTER_CLOSE_SECONDS: Final = 0.5
 """How long a caller may still wait for its job after `close`."""
-_IDLE_VERIFY_SECONDS: Final = 2.0
-_FETCH_VERIFY_SECONDS: Final = 0.1
+_IDLE_TOPIC_ID_CHECK_SECONDS: Final = 2.0
+_FETCH_TOPIC_ID_CHECK_SECONDS: Final = 0.1
 """Fetched records wait for a check of their topics' ids, unless the last check is this recent."""
-_AUTO_CREATE: Final = "allow.auto.create.topics"
+_AUTO_CREATE_TOPICS_SETTING: Final = "allow.auto.create.topics"
 _REFUSAL_ERRORS: Final = (
     KafkaError.GROUP_AUTHORIZATION_FAILED,
     KafkaError.TOPIC_AUTHORIZATION_FAILED,
@@ -161,10 +161,10 @@ class Member:
         self._refresh_seconds = (
             max(float(settings["topic.metadata.refresh.interval.ms"]) / 1000, 0) or 5.0
         )
-        self._may_create = str(settings[_AUTO_CREATE]).lower() in ("true", "1")
+        self._may_create = str(settings[_AUTO_CREATE_TOPICS_SETTING]).lower() in ("true", "1")
         self._stalls = Stalls(settings)
-        self._consumer = Consumer({**settings, _AUTO_CREATE: False})
-        self._admin = AdminClient({**connection.common(), _AUTO_CREATE: False})
+        self._consumer = Consumer({**settings, _AUTO_CREATE_TOPICS_SETTING: False})
+        self._admin = AdminClient({**connection.common(), _AUTO_CREATE_TOPICS_SETTING: False})
         self._topic_watch = TopicWatch(self._admin, listener)
         self._fetch_watch = FetchWatch(self._admin, self._stalls, settings["isolation.level"])
         # A holder ends its hold after `hold_seconds_max`. The next owner waits twice as long, which
@@ -310,7 +310,7 @@ class Member:
 
         self._jobs.put(job)
         while not (result.done() or self._is_closing):
-            wait([result, self.closed], _CLOSING_SECONDS, "FIRST_COMPLETED")
+            wait([result, self.closed], _JOB_WAIT_AFTER_CLOSE_SECONDS, "FIRST_COMPLETED")
         if not result.done():
             raise MembershipLost
         value: T = result.result()
@@ -389,7 +389,7 @@ class Member:
     def _poll_until_closed(self) -> None:
         polled_at = positions_at = matched_at = time.monotonic()
         while not (self._is_closing or self._is_lost):
-            self._verify_topics(_IDLE_VERIFY_SECONDS)
+            self._verify_topics(_IDLE_TOPIC_ID_CHECK_SECONDS)
             if self._has_patterns and time.monotonic() - matched_at > self._refresh_seconds:
                 with contextlib.suppress(KafkaException):
                     self._subscribe(self._topic_watch.names())
@@ -454,7 +454,7 @@ class Member:
             messages = [message for message in messages if self._is_record(message)]
         if self._is_lost:
             return
-        self._verify_topics(_FETCH_VERIFY_SECONDS)
+        self._verify_topics(_FETCH_TOPIC_ID_CHECK_SECONDS)
         fetched = [
             (partition, unfinished)
             for partition, records in self._group_by_partition(messages)

@@ -32,7 +32,7 @@ from ottla.app.outages import FailureHistory
 Partition: TypeAlias = tuple[str, int]
 OrderKey: TypeAlias = bytes | int
 
-_BOOKMARK_OFFSETS_MIN: Final = 256
+_OFFSETS_ALWAYS_FITTING_BOOKMARK: Final = 256
 """A bookmark's metadata can list at least this many offsets, however far apart they are."""
 _SCAN_RECORDS_MIN: Final = 64
 
@@ -275,7 +275,7 @@ class PartitionQueue(Generic[R]):
     def _count_fitting_bookmark(self, wanted: int) -> int:
         """Return how many of `wanted` fresh records may start without overflowing the bookmark."""
         count = min(wanted, len(self._fresh_records))
-        if not count or len(self._tracked_offsets) + count <= _BOOKMARK_OFFSETS_MIN:
+        if not count or len(self._tracked_offsets) + count <= _OFFSETS_ALWAYS_FITTING_BOOKMARK:
             return count
         first = min(self._tracked_offsets, default=self._fresh_records[0].offset())
         while count and not fits(

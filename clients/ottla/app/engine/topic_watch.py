@@ -19,7 +19,7 @@ from ottla.app.listener import Listener
 from ottla.core.errors import OttlaError
 
 _REQUEST_SECONDS: Final = 2.0
-_WAIT_SECONDS: Final = 0.5
+_RESPONSE_WAIT_SECONDS: Final = 0.5
 """How long `verify` waits for responses.
 
 A broker that does not respond must not stop the partitions of the other brokers.
@@ -69,7 +69,7 @@ class TopicWatch:
             self._responses = self._admin.describe_topics(
                 TopicCollection(list(topics)), request_timeout=_REQUEST_SECONDS
             )
-            wait(self._responses.values(), _WAIT_SECONDS)
+            wait(self._responses.values(), _RESPONSE_WAIT_SECONDS)
             self._read_responses()
 
     def _read_responses(self) -> None:

@@ -28,14 +28,14 @@ from ottla.app.engine.partition_queue import R, Run
 from ottla.app.engine.scheduler import Scheduler
 from ottla.app.outages import Breaker, FailureHistory
 
-_HOLD_FOR_FETCH_SECONDS: Final = 0.5
+_DEAD_LETTER_WAIT_FOR_FETCH_SECONDS: Final = 0.5
 """How long a dead letter is deferred while there are no other records to compare with.
 
 A fetch often returns the first record alone.
 """
-_HOLD_FOR_CALLS_SECONDS: Final = 2.0
+_DEAD_LETTER_WAIT_FOR_CALLS_SECONDS: Final = 2.0
 """How long a dead letter is deferred for the calls in progress, if no other call can start."""
-_HELD_SECONDS_MAX: Final = 60.0
+_DEAD_LETTER_WAIT_SECONDS_MAX: Final = 60.0
 _SET_ASIDE_RECORDS_MAX: Final = 50
 """How many records one `take` may move to the waiting lists during an outage.
 
@@ -90,9 +90,9 @@ class Triage(Generic[R]):
                 run.started_at = now
                 self._admission.on_start(handler, len(run.records), now)
                 return run
-            if not self._held or self._expects_calls(now, is_busy=is_busy):
+            if not self._held or self._should_keep_holding(now, is_busy=is_busy):
                 break
-            self._resolve_oldest_held(now)
+            self._resolve_oldest_deferred_failure(now)
         return None
 
     def on_end(self, run: Run[R], succeeded: Container[int], now: float) -> None:
@@ -135,7 +135,7 @@ class Triage(Generic[R]):
             if self._scheduler.owns(self._held[0][0]):
                 self._held.rotate(-1)
             else:
-                self._resolve_oldest_held(now)
+                self._resolve_oldest_deferred_failure(now)
         owns = self._scheduler.owns
         self._waiting = [(deque(filter(owns, a)), deque(filter(owns, b))) for a, b in self._waiting]
         if not self._scheduler.held_records:
@@ -205,12 +205,15 @@ class Triage(Generic[R]):
             return False
         return run.queue.has_records_blocked_by(run)
 
-    def _expects_calls(self, now: float, *, is_busy: bool) -> bool:
+    def _should_keep_holding(self, now: float, *, is_busy: bool) -> bool:
         """Return whether the oldest held record should keep waiting for other calls to end."""
         seconds = now - self._held[0][1].failed_at
         if is_busy or self._admission.has_outage:
-            return seconds < _HOLD_FOR_CALLS_SECONDS
-        return seconds < _HOLD_FOR_FETCH_SECONDS and self._scheduler.held_records <= len(self._held)
+            return seconds < _DEAD_LETTER_WAIT_FOR_CALLS_SECONDS
+        return (
+            seconds < _DEAD_LETTER_WAIT_FOR_FETCH_SECONDS
+            and self._scheduler.held_records <= len(self._held)
+        )
 
     def _apply_breaker_states(self, now: float) -> None:
         for breaker, (untried, failed) in zip(self._admission.breakers, self._waiting, strict=True):
@@ -218,11 +221,14 @@ class Triage(Generic[R]):
                 self._scheduler.put_back(runs.popleft())
         while self._held:
             _, history, _, breaker = self._held[0]
-            if breaker.is_at_fault(history) is None and now < history.failed_at + _HELD_SECONDS_MAX:
+            if (
+                breaker.is_at_fault(history) is None
+                and now < history.failed_at + _DEAD_LETTER_WAIT_SECONDS_MAX
+            ):
                 break
-            self._resolve_oldest_held(now)
+            self._resolve_oldest_deferred_failure(now)
 
-    def _resolve_oldest_held(self, now: float) -> None:
+    def _resolve_oldest_deferred_failure(self, now: float) -> None:
         run, history, error, breaker = self._held.popleft()
         self._retry_or_dead_letter(
             run, error, math.inf if breaker.is_at_fault(history) is False else None, now

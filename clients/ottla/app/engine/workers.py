@@ -42,7 +42,7 @@ _CPU_BOUND_RUN_SECONDS: Final = 0.012
 Such a run may be longer than usual because it does not occupy the loop, and it should be longer
 because switching threads is costly.
 """
-_OVERDUE_SECONDS: Final = 0.05
+_RUN_OVERDUE_AFTER_SECONDS: Final = 0.05
 _IO_BOUND_RECORD_SECONDS: Final = 0.000_2
 """A handler that needs longer than this per record probably waits for I/O.
 
@@ -141,7 +141,7 @@ class Workers:
         """Shorten the runs that are overdue, and start the retries that are due."""
         now, hanging = time.monotonic(), None
         for run, work in self._active.items():
-            if now - work.started_at > _OVERDUE_SECONDS:
+            if now - work.started_at > _RUN_OVERDUE_AFTER_SECONDS:
                 self._shorten_run(run, work)
             if run.records and not hanging:
                 hanging = self._caller.hanging(work, run.records[0], now)
@@ -179,21 +179,21 @@ class Workers:
         now = time.monotonic()
         if self._turn_ends_at is None:
             self._turn_ends_at = now + RUN_SECONDS
-            asyncio.get_running_loop().call_soon(self._next_turn)
+            asyncio.get_running_loop().call_soon(self._end_time_slice)
         elif now > self._turn_ends_at:
             return None
         if not self._buffer.has_capacity:
             return None
         if self._is_cpu_bound and self._active:
             newest = next(reversed(self._active.values()))
-            if now - newest.started_at < _OVERDUE_SECONDS:
+            if now - newest.started_at < _RUN_OVERDUE_AFTER_SECONDS:
                 return None
         run = self._triage.take(self._run_size, now, is_busy=bool(self._active))
         if run is None and not self._active:
             self._on_progress(0)
         return run
 
-    def _next_turn(self) -> None:
+    def _end_time_slice(self) -> None:
         if time.monotonic() > (self._turn_ends_at or 0.0):
             self.wake()
         self._turn_ends_at = None

@@ -35,10 +35,10 @@ from ottla.app.queues.member import Member
 from ottla.app.queues.writes import QueueWriter
 from ottla.core.errors import OttlaError
 
-_WRITES_MAX: Final = 100
+_WRITES_PER_LOOP_STEP_MAX: Final = 100
 """How many writes start in one step of the loop."""
 _UNCONFIRMED_MAX: Final = 50_000
-_HISTORIES_MAX: Final = 50_000
+_FAILURE_HISTORIES_MAX: Final = 50_000
 ADMISSION_SECONDS: Final = 0.02
 """How often a waiting task checks whether calls may start, which other threads can change."""
 
@@ -85,7 +85,7 @@ class QueueContext:
         if attempt != progress.attempt:
             history.counted = max(0, progress.attempt - 1 - progress.excused)
         self._histories[key] = progress.attempt + 1, history
-        if len(self._histories) > _HISTORIES_MAX:
+        if len(self._histories) > _FAILURE_HISTORIES_MAX:
             self._histories.popitem(last=False)
         return history
 
@@ -177,7 +177,7 @@ class Delivery:
             is_last = any(
                 job.delivery_count + 1 >= self._limits.dead_letter_delivery_count for job in jobs
             )
-            tried = 1 if is_last else _WRITES_MAX
+            tried = 1 if is_last else _WRITES_PER_LOOP_STEP_MAX
             await self._postpone(jobs[tried:])
             for job in jobs[:tried]:
                 await self._dispatch([job])
@@ -310,8 +310,8 @@ class Delivery:
         for observer in context.services.observers:
             observer.handled(context.listener, len(jobs), work.seconds)
         unrefused = {id(job.original): job for job in jobs}
-        for start in range(0, len(work.outputs), _WRITES_MAX):
-            outputs = work.outputs[start : start + _WRITES_MAX]
+        for start in range(0, len(work.outputs), _WRITES_PER_LOOP_STEP_MAX):
+            outputs = work.outputs[start : start + _WRITES_PER_LOOP_STEP_MAX]
             refusals = await asyncio.gather(*map(context.writer.answer, outputs))
             for output, refusal in zip(outputs, refusals, strict=True):
                 if refusal is not None:
@@ -365,8 +365,8 @@ class Delivery:
     async def _write_and_accept(
         self, jobs: list[Job], write: Callable[[Job], Awaitable[None]]
     ) -> None:
-        for start in range(0, len(jobs), _WRITES_MAX):
-            part = jobs[start : start + _WRITES_MAX]
+        for start in range(0, len(jobs), _WRITES_PER_LOOP_STEP_MAX):
+            part = jobs[start : start + _WRITES_PER_LOOP_STEP_MAX]
             await asyncio.gather(*map(write, part))
             await self._accept(part)
 

@@ -22,7 +22,7 @@ from ottla.app.records import HeaderList, headers_of
 from ottla.app.start_offsets import StartOffsets
 
 _RETRY_HEADER: Final = "ottla_retry"
-_Long = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
+_Int64 = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,13 +61,13 @@ class Progress(msgspec.Struct):
     """The original position of a record and the history of its attempts."""
 
     partition: Annotated[int, msgspec.Meta(ge=0, lt=2**31)]
-    offset: _Long
-    timestamp: tuple[Literal[0, 1, 2], _Long]
+    offset: _Int64
+    timestamp: tuple[Literal[0, 1, 2], _Int64]
     attempt: Annotated[int, msgspec.Meta(ge=1)] = 1
     is_alone: bool = False
     """Whether the handler receives the record without others, because its batch has failed."""
-    copied_timestamp_ms: _Long = 0
-    due_timestamp_ms: _Long = 0
+    copied_timestamp_ms: _Int64 = 0
+    due_timestamp_ms: _Int64 = 0
     excused: Annotated[int, msgspec.Meta(ge=0)] = 0
     """How many attempts failed in an outage, and do not count."""
 

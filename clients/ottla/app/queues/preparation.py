@@ -44,7 +44,7 @@ _DEFAULT_AND_MAX_VALUES: Final = {
 }
 """For each setting, Kafka's default and the highest value that its brokers allow by default."""
 _MAX_MESSAGE_BYTES_SETTING: Final = "max.message.bytes"
-_COPY_BYTES_MIN: Final = 8 * 2**20
+_RETRY_TOPIC_SIZE_LIMIT_BYTES_MIN: Final = 8 * 2**20
 """The lowest size limit of a retry topic.
 
 A copy is not compressed, so it can exceed the limit of its record's topic.
@@ -151,13 +151,19 @@ def _await_brokers(admin: AdminClient, group: str, start: str) -> None:
 
 
 def _create_retry_topic(admin: AdminClient, topic: str, source: str) -> None:
-    settings = {"cleanup.policy": "delete", _MAX_MESSAGE_BYTES_SETTING: str(_COPY_BYTES_MIN)}
+    settings = {
+        "cleanup.policy": "delete",
+        _MAX_MESSAGE_BYTES_SETTING: str(_RETRY_TOPIC_SIZE_LIMIT_BYTES_MIN),
+    }
     with contextlib.suppress(KafkaException, KeyError):
         entries = _describe_settings(admin, "topic", source)
         settings["retention.ms"] = entries["retention.ms"].value
         settings[_MAX_MESSAGE_BYTES_SETTING] = str(
             min(
-                max(int(entries[_MAX_MESSAGE_BYTES_SETTING].value) + 1024, _COPY_BYTES_MIN),
+                max(
+                    int(entries[_MAX_MESSAGE_BYTES_SETTING].value) + 1024,
+                    _RETRY_TOPIC_SIZE_LIMIT_BYTES_MIN,
+                ),
                 2**31 - 1,
             )
         )

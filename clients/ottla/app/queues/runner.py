@@ -36,7 +36,7 @@ _JOIN_SECONDS: Final = 0.3
 """How long a start waits to see whether the share group rejects the members."""
 _PAUSE_SECONDS: Final = 0.1
 _BACKOFF_SECONDS: Final = 1.0
-_FAILURE_SECONDS: Final = 5.0
+_REPORT_FAILURE_FOR_SECONDS: Final = 5.0
 """How long the health check reports a failure.
 
 The report must expire, since the consumer gives no sign when it has joined successfully.
@@ -191,7 +191,11 @@ class QueueRunner:
         return any(delivery.is_overdue for delivery in tuple(self._deliveries))
 
     def _recent_failure(self) -> str | None:
-        return self._failure if time.monotonic() < self._failed_at + _FAILURE_SECONDS else None
+        return (
+            self._failure
+            if time.monotonic() < self._failed_at + _REPORT_FAILURE_FOR_SECONDS
+            else None
+        )
 
     def _report_failure(self, member: Member, error: Exception) -> None:
         failure = f"share group {member.group.name!r}: {_error_text(error)}"

@@ -29,7 +29,7 @@ _AGE_GAUGE = Gauge(
 )
 _INTERVAL_SECONDS_MIN: Final = 5.0
 _INTERVAL_SECONDS_MAX: Final = 60.0
-_PAUSE_FACTOR: Final = 20
+_INTERVAL_TO_QUERY_TIME_RATIO: Final = 20
 """The interval between measurements is this multiple of a measurement's duration.
 
 Counting reads the whole table.
@@ -66,7 +66,7 @@ class Backlog:
                 gauge.labels(*self._labels).set(value)
             with contextlib.suppress(Exception):
                 disconnect()
-            seconds = _PAUSE_FACTOR * (time.monotonic() - began_at)
+            seconds = _INTERVAL_TO_QUERY_TIME_RATIO * (time.monotonic() - began_at)
             stopping.wait(min(max(seconds, _INTERVAL_SECONDS_MIN), _INTERVAL_SECONDS_MAX))
         for gauge in (_EVENTS_GAUGE, _AGE_GAUGE):
             with contextlib.suppress(KeyError):

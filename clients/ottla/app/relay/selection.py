@@ -31,16 +31,16 @@ logger = logging.getLogger("ottla.app")
 
 _ISOLATION_SECONDS: Final = 60.0
 _DELAY_SECONDS_MAX: Final = 30
-_PAUSE_FACTOR: Final = 3
+_PAUSE_TO_RETRY_TIME_RATIO: Final = 3
 """After a failed retry, all retries pause for this multiple of the failed retry's duration."""
 _REFUSALS_MAX: Final = 100
 """If a topic has this many refused events, the whole topic waits."""
-_TOPICS_MAX: Final = 10_000
+_ISOLATED_TOPICS_MAX: Final = 10_000
 """If this many topics are isolated, all other topics wait.
 
 This is also the most working topics that are remembered.
 """
-_LARGE_BYTES: Final = 512 * 1024
+_OWN_TRANSACTION_ABOVE_BYTES: Final = 512 * 1024
 """A value above this size gets its own transaction, since it may exceed a topic's usual limit."""
 
 
@@ -78,7 +78,7 @@ class Selection:
 
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
-        self._healthy_topics: set[str] = set()
+        self._working_topics: set[str] = set()
         self._isolated: dict[str, _IsolatedTopic] = {}
         """The isolated topics, in the order of their next turns."""
         self._chosen_at = self._next_isolated_turn_at = self._retry_at = 0.0
@@ -90,7 +90,7 @@ class Selection:
         return None
 
     def is_working(self, topic: str) -> bool:
-        return topic in self._healthy_topics
+        return topic in self._working_topics
 
     def next_events(self, scope: Scope, now: float) -> list[Event]:
         """Return the events for the next transaction. The caller may send just a prefix of them."""
@@ -99,23 +99,25 @@ class Selection:
             events = self._next_isolated_events(scope, now) or self._next_regular_events(scope)
         else:
             events = self._next_regular_events(scope) or self._next_isolated_events(scope, now)
-        small = itertools.takewhile(lambda event: len(event.value or b"") <= _LARGE_BYTES, events)
+        small = itertools.takewhile(
+            lambda event: len(event.value or b"") <= _OWN_TRANSACTION_ABOVE_BYTES, events
+        )
         return list(small) or events[:1]
 
     def on_sent(self, events: Sequence[Event], now: float) -> None:
         if events[0].topic in self._isolated:
-            isolation = self._end_turn(events[0].topic, now)
+            isolation = self._move_isolated_topic_to_back(events[0].topic, now)
             isolation.count = min(2 * isolation.count, EVENTS_MAX)
             isolation.refusals.pop(events[0].id, None)
-        elif len(self._healthy_topics) < _TOPICS_MAX:
-            self._healthy_topics.add(events[0].topic)
+        elif len(self._working_topics) < _ISOLATED_TOPICS_MAX:
+            self._working_topics.add(events[0].topic)
 
     def on_refused(self, events: Sequence[Event], error: Refused, now: float) -> None:
         topics, event = {event.topic for event in events}, events[0]
-        self._healthy_topics -= topics
+        self._working_topics -= topics
         if len(topics) > 1:
             return
-        isolation = self._end_turn(event.topic, now)
+        isolation = self._move_isolated_topic_to_back(event.topic, now)
         isolation.until, isolation.count = now + _ISOLATION_SECONDS, 1
         if len(events) > 1 and not error.is_of_topic:
             return
@@ -129,12 +131,14 @@ class Selection:
             logger.error("%s", text)
         else:
             backoff = earlier.backoff
-            self._retry_at = now + min(_PAUSE_FACTOR * (now - self._chosen_at), _DELAY_SECONDS_MAX)
+            self._retry_at = now + min(
+                _PAUSE_TO_RETRY_TIME_RATIO * (now - self._chosen_at), _DELAY_SECONDS_MAX
+            )
         bare = Event(event.id, event.event_id, event.topic, event.key, None, [])
         refusal = _Refusal(bare, error.is_of_topic, text, backoff, now + backoff.next_seconds())
         isolation.refusals[event.id] = refusal
 
-    def _end_turn(self, topic: str, now: float) -> _IsolatedTopic:
+    def _move_isolated_topic_to_back(self, topic: str, now: float) -> _IsolatedTopic:
         self._next_isolated_turn_at = now + (now - self._chosen_at)
         # Change a copy, so that `problem` on another thread never misses the topic.
         order = dict(self._isolated)
@@ -143,12 +147,12 @@ class Selection:
         return isolation
 
     def _next_regular_events(self, scope: Scope) -> list[Event]:
-        if len(self._isolated) >= _TOPICS_MAX:
+        if len(self._isolated) >= _ISOLATED_TOPICS_MAX:
             return []
         events = self._tables.oldest(EVENTS_MAX, [], self._isolated, scope=scope)
-        if events and events[0].topic not in self._healthy_topics:
+        if events and events[0].topic not in self._working_topics:
             return [event for event in events if event.topic == events[0].topic]
-        return [event for event in events if event.topic in self._healthy_topics]
+        return [event for event in events if event.topic in self._working_topics]
 
     def _next_isolated_events(self, scope: Scope, now: float) -> list[Event]:
         for topic, isolation in list(self._isolated.items()):

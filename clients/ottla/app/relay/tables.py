@@ -58,7 +58,7 @@ _SCHEMA_REQUESTS_HEADER: Final = "ottla-schema"
 _OUTBOX_HEADER_PREFIX: Final = f'[["{_OUTBOX_HEADER}", "'
 _STAMP_PATTERN: Final = re.compile(re.escape(_OUTBOX_HEADER_PREFIX) + r'(\S+) (\d+)"')
 _NAME_CHARACTERS_MAX: Final = 200
-_RENEWAL_BITS: Final = 33
+_RENEWAL_COUNTER_BITS: Final = 33
 
 Execute: TypeAlias = Callable[[str, dict[str, Any]], Sequence[Sequence[Any]]]
 """Runs and commits a statement with parameters such as `:name`, and returns its rows."""
@@ -173,7 +173,7 @@ class Lease:
 
         The value is 0 if the lease is not bound to a cluster.
         """
-        return self.beat >> _RENEWAL_BITS << _RENEWAL_BITS
+        return self.beat >> _RENEWAL_COUNTER_BITS << _RENEWAL_COUNTER_BITS
 
     def belongs_to(self, outbox: str) -> bool:
         return self.outbox == outbox[:_NAME_CHARACTERS_MAX]
@@ -182,7 +182,7 @@ class Lease:
 def first_beat(cluster_id: str) -> int:
     """Return the initial `Lease.beat` for a cluster, whose high bits are a hash of its id."""
     digest = hashlib.sha256(cluster_id.encode()).digest()
-    return (int.from_bytes(digest[:4]) >> 2 or 1) << _RENEWAL_BITS
+    return (int.from_bytes(digest[:4]) >> 2 or 1) << _RENEWAL_COUNTER_BITS
 
 
 @dataclass(frozen=True, slots=True)

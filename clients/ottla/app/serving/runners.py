@@ -18,7 +18,7 @@ from typing import Any
 from ottla.app.interfaces import Runner
 from ottla.app.stalls import FROZEN_SECONDS, STALL_SECONDS, NeedsRestart
 
-_current: ContextVar[Runners | None] = ContextVar("ottla_runners", default=None)
+_current_runners: ContextVar[Runners | None] = ContextVar("ottla_runners", default=None)
 
 
 class Runners:
@@ -58,16 +58,16 @@ class Runners:
         """Mark the tasks that begin in this block, so that `is_inside_handler` is True in their
         calls.
         """
-        token = _current.set(self)
+        token = _current_runners.set(self)
         try:
             yield
         finally:
-            _current.reset(token)
+            _current_runners.reset(token)
 
     @property
     def is_inside_handler(self) -> bool:
         """Whether the caller is a handler, or a task that a handler has created."""
-        return _current.get() is self
+        return _current_runners.get() is self
 
     async def start(self) -> None:
         """Start all runners. A stop during the start ends the start without an error."""

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from ottla.testing import Cluster
 
 _STOP_SECONDS: Final = 5.0
-_LOOP_SECONDS_MAX: Final = 30.0
+_COROUTINE_TIMEOUT_SECONDS: Final = 30.0
 
 
 class Hosting(contextlib.ContextDecorator):
@@ -144,7 +144,7 @@ def _suspend_running_app(app: Hosted) -> Iterator[asyncio.AbstractEventLoop | No
         raise OttlaError(f"the app {app.name!r} runs already; use 'async with app.on(cluster)'")
 
     def call(coroutine: Coroutine[Any, Any, object]) -> None:
-        asyncio.run_coroutine_threadsafe(coroutine, loop).result(_LOOP_SECONDS_MAX)
+        asyncio.run_coroutine_threadsafe(coroutine, loop).result(_COROUTINE_TIMEOUT_SECONDS)
 
     hosts = list(app._hosts)
     call(app.stop(_STOP_SECONDS))
@@ -205,17 +205,17 @@ def _run_app(app: Hosted, host: TestHost, loop: asyncio.AbstractEventLoop) -> It
 
     ended = asyncio.run_coroutine_threadsafe(serve(), loop)
     try:
-        wait([started, ended], _LOOP_SECONDS_MAX, "FIRST_COMPLETED")
+        wait([started, ended], _COROUTINE_TIMEOUT_SECONDS, "FIRST_COMPLETED")
         if not (started.done() or ended.done()):
-            raise TimeoutError(f"the app did not start within {_LOOP_SECONDS_MAX:g} s")
+            raise TimeoutError(f"the app did not start within {_COROUTINE_TIMEOUT_SECONDS:g} s")
         if started.done():
             yield
     finally:
         loop.call_soon_threadsafe(leave.set)
-        if not wait([ended], _LOOP_SECONDS_MAX).done:
+        if not wait([ended], _COROUTINE_TIMEOUT_SECONDS).done:
             _shared_loop.cache_clear()
             raise TimeoutError(
-                f"the app did not stop within {_LOOP_SECONDS_MAX:g} s; if a handler blocks, "
+                f"the app did not stop within {_COROUTINE_TIMEOUT_SECONDS:g} s; if a handler blocks, "
                 "declare it with 'def' instead of 'async def'"
             )
         ended.result()

@@ -14,7 +14,7 @@ from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from typing import Any, Final
 
-_SECONDS_MAX: Final = 30.0
+_PORTAL_TIMEOUT_SECONDS: Final = 30.0
 
 
 @contextmanager
@@ -52,11 +52,11 @@ def _portal(portal_class: Any, loop: asyncio.AbstractEventLoop) -> Iterator[Any]
             await portal.sleep_until_stopped()
 
     served = asyncio.run_coroutine_threadsafe(serve(), loop)
-    portal, has_failed = opened.result(_SECONDS_MAX), True
+    portal, has_failed = opened.result(_PORTAL_TIMEOUT_SECONDS), True
     try:
         yield portal
         has_failed = False
     finally:
         with suppress(RuntimeError):  # the portal's user has already stopped it
             portal.call(portal.stop, has_failed)
-        served.result(_SECONDS_MAX)
+        served.result(_PORTAL_TIMEOUT_SECONDS)

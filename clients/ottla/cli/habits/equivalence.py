@@ -59,7 +59,7 @@ The first option selects the tool's action, so an equivalent command line must c
 trailing "…" means that the option is also tested when it is given more than once.
 """
 
-_DIFFERENCES: Final = {
+_DIFFERENCE_NOTES_BY_COMMAND: Final = {
     "consume": "The output and the client's settings are Ottla's.",
     "produce": (
         "Unlike kcat, Ottla drops a carriage return at the end of a line, and may send empty lines."
@@ -112,5 +112,7 @@ def caveats(line: CommandLine) -> list[str]:
         untested = f"No test compares this use of {', '.join(names)} with {line.tool}."
     else:
         return line.caveats
-    known = [_DIFFERENCES[command]] if command in _DIFFERENCES else []
+    known = (
+        [_DIFFERENCE_NOTES_BY_COMMAND[command]] if command in _DIFFERENCE_NOTES_BY_COMMAND else []
+    )
     return [*line.caveats, *known, untested]

@@ -31,7 +31,7 @@ _RESOURCE_TYPES_BY_ROLE: Final = {
 
 def add(line: CommandLine) -> None:
     """Translate a command line that adds ACL entries."""
-    grants = _grants(line, default="all" if _is_kafka_acls(line) else "")
+    grants = _operations_and_resources(line, default="all" if _is_kafka_acls(line) else "")
     commands = [
         _acl_command(line, permission, [principal, *grant], _host_options(line, permission))
         for permission in ("deny", "allow")
@@ -49,7 +49,9 @@ def remove(line: CommandLine) -> None:
         for permission in ("allow", "deny")
         for principal in _principals(line, permission)
     ]
-    grants = _grants(line, default="all" if is_kafka_acls and principals else "any")
+    grants = _operations_and_resources(
+        line, default="all" if is_kafka_acls and principals else "any"
+    )
     commands = []
     for permission, principal in principals:
         hosts = _host_options(line, permission) or ([("--host", "*")] if is_kafka_acls else [])
@@ -127,7 +129,7 @@ def _resources(line: CommandLine) -> list[str]:
     return resources
 
 
-def _grants(line: CommandLine, *, default: str) -> list[list[str]]:
+def _operations_and_resources(line: CommandLine, *, default: str) -> list[list[str]]:
     """Return the arguments of each command to generate: its operations, followed by its resources.
 
     `default` is the operation to use if the user typed none. It is empty if the other tool requires

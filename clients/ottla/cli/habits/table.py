@@ -65,9 +65,11 @@ _LOGIN_ADVICE = Unsupported(
     "use --user, --password-file, --sasl-mechanism and --tls-ca, or store these in "
     "~/.config/ottla/clusters.toml and use --cluster NAME"
 )
-_PROPERTY = "-X|--property|--consumer-property|--producer-property|--command-property"
+_CLIENT_PROPERTY_OPTIONS = (
+    "-X|--property|--consumer-property|--producer-property|--command-property"
+)
 """The options with which other tools set a client property."""
-_FORMATTER = "--property|--formatter-property|--reader-property"
+_FORMATTER_PROPERTY_OPTIONS = "--property|--formatter-property|--reader-property"
 """The options with which Kafka's console tools set a property of a formatter or reader."""
 
 COMMON_RULES: Final[Rules] = {
@@ -75,8 +77,8 @@ COMMON_RULES: Final[Rules] = {
     r"-X (?:brokers|bootstrap\.servers|metadata\.broker\.list)=(.*)": "--bootstrap {1}",
     r"-X tls\.enabled=true": "--tls",
     r"-X (?:tls\.ca|ssl\.ca\.location)=(.*)": "--tls-ca {1}",
-    rf"{_PROPERTY} (?:user|pass|(?:sasl|ssl|tls|security)\..*?)=.*": _LOGIN_ADVICE,
-    f"{_PROPERTY} .*": Unsupported(
+    rf"{_CLIENT_PROPERTY_OPTIONS} (?:user|pass|(?:sasl|ssl|tls|security)\..*?)=.*": _LOGIN_ADVICE,
+    f"{_CLIENT_PROPERTY_OPTIONS} .*": Unsupported(
         "the command takes no client settings; --help lists its options"
     ),
     "-F|--command-config|--consumer.config|--producer.config|--password .*": _LOGIN_ADVICE,
@@ -165,17 +167,17 @@ RULES_BY_COMMAND: Final[dict[str, Rules]] = {
         "--timeout-ms .*": "--timeout {0}ms",
         "--read-committed": "--isolation read_committed",
         "--isolation-level .*": "--isolation {0}",
-        rf"{_PROPERTY} isolation\.level=(.*)": "--isolation {1}",
-        rf"{_PROPERTY} group\.id=(.*)": "--group {1}",
-        rf"{_PROPERTY} auto\.offset\.reset=(?:earliest|beginning|smallest)": "--from-beginning",
+        rf"{_CLIENT_PROPERTY_OPTIONS} isolation\.level=(.*)": "--isolation {1}",
+        rf"{_CLIENT_PROPERTY_OPTIONS} group\.id=(.*)": "--group {1}",
+        rf"{_CLIENT_PROPERTY_OPTIONS} auto\.offset\.reset=(?:earliest|beginning|smallest)": "--from-beginning",
         **{
-            rf"{_FORMATTER} print\.{name}=(true|false)": Field(f"print.{name}")
+            rf"{_FORMATTER_PROPERTY_OPTIONS} print\.{name}=(true|false)": Field(f"print.{name}")
             for name in ("key", "value", "timestamp", "partition", "offset", "headers")
         },
-        rf"{_FORMATTER} key\.separator=(.*)": Field("key"),
-        rf"{_FORMATTER} line\.separator=(.*)": Field("line"),
-        rf"{_FORMATTER} schema\.registry\.url=(.*)": "--registry {1}",
-        rf"{_FORMATTER} (?:key|value)\.deserializer=.*StringDeserializer": "",
+        rf"{_FORMATTER_PROPERTY_OPTIONS} key\.separator=(.*)": Field("key"),
+        rf"{_FORMATTER_PROPERTY_OPTIONS} line\.separator=(.*)": Field("line"),
+        rf"{_FORMATTER_PROPERTY_OPTIONS} schema\.registry\.url=(.*)": "--registry {1}",
+        rf"{_FORMATTER_PROPERTY_OPTIONS} (?:key|value)\.deserializer=.*StringDeserializer": "",
         r"--formatter .*\.DefaultMessageFormatter": "",
         "--formatter|--key-deserializer|--value-deserializer|-s .*": Unsupported(
             "--decode prints records as text, and --format chooses their fields"
@@ -204,12 +206,12 @@ RULES_BY_COMMAND: Final[dict[str, Rules]] = {
         r"-X (?:topic\.)?partitioner=.*": Unsupported(
             "--partitioner has the defaults of Java and kcat"
         ),
-        f"{_PROPERTY} acks=-1": "--acks all",
-        f"{_PROPERTY} acks=(.*)": "--acks {1}",
-        rf"{_PROPERTY} compression\.(?:type|codec)=(.*)": "--compression {1}",
-        rf"{_PROPERTY} transactional\.id=(.*)": "--transactional-id {1}",
-        rf"{_FORMATTER} parse\.key=(.*)": Field("parse.key"),
-        rf"{_FORMATTER} key\.separator=(.*)": Field("key"),
+        f"{_CLIENT_PROPERTY_OPTIONS} acks=-1": "--acks all",
+        f"{_CLIENT_PROPERTY_OPTIONS} acks=(.*)": "--acks {1}",
+        rf"{_CLIENT_PROPERTY_OPTIONS} compression\.(?:type|codec)=(.*)": "--compression {1}",
+        rf"{_CLIENT_PROPERTY_OPTIONS} transactional\.id=(.*)": "--transactional-id {1}",
+        rf"{_FORMATTER_PROPERTY_OPTIONS} parse\.key=(.*)": Field("parse.key"),
+        rf"{_FORMATTER_PROPERTY_OPTIONS} key\.separator=(.*)": Field("key"),
     },
     "topic create": {
         **_TOPIC_RULES,
@@ -303,7 +305,7 @@ be an `AmbiguousOption`.
 
 FOREIGN_ARGUMENTS: Final = {"consume": r"\^"}
 """For each command, a pattern for the start of arguments that only another tool accepts."""
-COMBINATIONS: Final[dict[str, Callable[[CommandLine], None]]] = {
+OPTION_COMBINERS_BY_COMMAND: Final[dict[str, Callable[[CommandLine], None]]] = {
     "consume": combine.consume,
     "produce": combine.produce,
     "group delete-offsets": combine.put_group_first,

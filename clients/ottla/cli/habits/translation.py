@@ -29,8 +29,8 @@ loaded.
 """
 
 _HELP: Final = ("-h", "--help")
-_RUN_MODES: Final = ("--dry-run", "--execute")
-_FREE_TEXT: Final = ("TEXT", "KEY", "FORMAT")
+_DRY_RUN_AND_EXECUTE_OPTIONS: Final = ("--dry-run", "--execute")
+_FREE_TEXT_METAVARS: Final = ("TEXT", "KEY", "FORMAT")
 """Metavars of the options whose values are the user's data, and may therefore look like an option.
 """
 
@@ -43,13 +43,13 @@ def translate(arguments: Sequence[str], load_root: RootGroupLoader) -> CommandLi
     root = load_root(arguments[0] if arguments else "")
     words = list(arguments)
     if words and not words[0].startswith("-") and root.get_command(None, words[0]) is None:
-        words = _replace_start(words, table.TOOL_NAME_PATTERN, "")
+        words = _replace_first_words(words, table.TOOL_NAME_PATTERN, "")
     names_tool = len(words) < len(arguments)
     global_options, connection_options, words = _split_leading_options(words, root)
     tool = "".join(map(equivalence.parse_tool_name, arguments[:1] if names_tool else words[:1]))
     if _ottla_command(words, load_root) is None:
         for pattern, replacement in table.SYNONYMS.items():
-            words = _replace_start(words, pattern, replacement)
+            words = _replace_first_words(words, pattern, replacement)
             if len(words) > 3 and re.fullmatch(table.OPTIONS_BEFORE_SUBCOMMAND, words[1]):
                 connection_options, words = connection_options + words[1:3], [words[0], *words[3:]]
     for foreign_command, rest in _matching_commands(words, load_root, names_tool=names_tool):
@@ -64,8 +64,8 @@ def translate(arguments: Sequence[str], load_root: RootGroupLoader) -> CommandLi
             if line.is_translated:
                 reader.complete()
             else:
-                line.ambiguities += _ignored_values(line.options, reader.ottla_options)
-            line.ambiguities += _ignored_values(
+                line.ambiguities += _repeated_option_warnings(line.options, reader.ottla_options)
+            line.ambiguities += _repeated_option_warnings(
                 _global_option_values(global_options, root), _options_of(root)
             )
             return line
@@ -78,14 +78,14 @@ def translate(arguments: Sequence[str], load_root: RootGroupLoader) -> CommandLi
     return None
 
 
-def _match_start(words: list[str], pattern: str) -> int | None:
+def _count_matching_first_words(words: list[str], pattern: str) -> int | None:
     """Return how many of the first words match `pattern`, or None if it does not match."""
     match = re.match(rf"(?:{pattern})(?: |$|(?<![^ ])(?=-))", " ".join(words))
     return None if match is None else len(match[0].split())
 
 
-def _replace_start(words: list[str], pattern: str, replacement: str) -> list[str]:
-    if not (count := _match_start(words, pattern)):
+def _replace_first_words(words: list[str], pattern: str, replacement: str) -> list[str]:
+    if not (count := _count_matching_first_words(words, pattern)):
         return words
     start = re.sub(rf"^(?:{pattern})(?: .*)?$", replacement, " ".join(words), flags=re.DOTALL)
     return [*start.split(), *words[count:]]
@@ -137,7 +137,7 @@ def _matching_commands(
     ottla_command = _ottla_command(words, load_root)
     if (ottla_command is None or names_tool) and set(words).difference(_HELP):
         for foreign_command in table.FOREIGN_COMMANDS:
-            if (count := _match_start(words, foreign_command.typed)) is not None:
+            if (count := _count_matching_first_words(words, foreign_command.typed)) is not None:
                 yield foreign_command, words[count:]
     if ottla_command is not None:
         yield ForeignCommand(ottla_command, ottla_command), words[len(ottla_command.split()) :]
@@ -167,7 +167,7 @@ def _global_option_values(global_options: list[str], root: Any) -> Iterator[tupl
             yield name, value if has_value else next(words, "")
 
 
-def _ignored_values(
+def _repeated_option_warnings(
     options: Iterable[tuple[str, ...]], known_options: dict[str, Any]
 ) -> Iterator[AmbiguousOption]:
     """Yield a warning for each ignored value of a repeated option that takes one value.
@@ -238,7 +238,10 @@ class _LineParser:
         for option, others in foreign_command.defaults.items():
             if not line.has(option.split()[0], *others.split()):
                 self._add_template(option, [])
-        for combine in (foreign_command.combine, table.COMBINATIONS.get(foreign_command.command)):
+        for combine in (
+            foreign_command.combine,
+            table.OPTION_COMBINERS_BY_COMMAND.get(foreign_command.command),
+        ):
             if combine is not None:
                 combine(line)
         line.options = list(dict.fromkeys(line.options))
@@ -268,7 +271,9 @@ class _LineParser:
         they could change more than the user intended.
         """
         for line in (self._line, *self._line.further_commands):
-            kept = [option for option in line.options if option[0] not in _RUN_MODES]
+            kept = [
+                option for option in line.options if option[0] not in _DRY_RUN_AND_EXECUTE_OPTIONS
+            ]
             line.options = [*kept, ("--dry-run",)]
         self._line.caveats.append(
             "--dry-run only shows the change; --execute in its place makes it."
@@ -353,7 +358,7 @@ class _LineParser:
         if attached is None:
             del self._words[0]
             is_option = following.partition("=")[0] in (*self.ottla_options, *_HELP)
-            if is_option and parameter.metavar not in _FREE_TEXT:
+            if is_option and parameter.metavar not in _FREE_TEXT_METAVARS:
                 line.error = (
                     f"{name} needs a value, but the option {following.partition('=')[0]} follows "
                     f"it; if that is the value, write {parameter.opts[0]}={following}"

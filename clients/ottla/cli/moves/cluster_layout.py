@@ -179,7 +179,7 @@ def read_holdings(admin: Admin, broker_id: int) -> Holdings:
     return Holdings(broker_id in registered, tuple(partitions))
 
 
-def check_nothing_is_hidden(
+def check_all_topics_visible(
     admin: Admin, layout: ClusterLayout, broker_ids: Collection[int]
 ) -> None:
     """Raise ConfigError if these brokers may have replicas that the layout lacks.

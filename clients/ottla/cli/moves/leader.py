@@ -178,7 +178,7 @@ def _preview_elections(
         if (not indexes or partition.index in indexes) and needs_election(partition)
     ]
     if unclean and waiting and not json_output:
-        _show_loss(bootstrap, waiting)
+        _show_unclean_election_loss(bootstrap, waiting)
     else:
         _show_pending_elections(waiting, json_output=json_output)
     failing: list[str] = []
@@ -191,7 +191,7 @@ def _preview_elections(
         raise OttlaError(f"the election would fail for {named('partition', failing)}: {cause}")
 
 
-def _show_loss(
+def _show_unclean_election_loss(
     bootstrap: str | None, elections: list[tuple[str, PartitionDescription, int]]
 ) -> None:
     """Show what an unclean election may lose, by the size of each live replica's log."""

@@ -62,7 +62,7 @@ class MoveProgress:
         Raises MoveError if all moves have been blocked for `BLOCKED_SECONDS_MAX`.
         """
         now = time.monotonic()
-        texts = delay_lines(progresses)
+        texts = waiting_and_blocked_lines(progresses)
         self._delayed_since = {text: self._delayed_since.get(text, now) for text in texts}
         self._shown_delays.intersection_update(texts)
         for text, since in self._delayed_since.items():
@@ -77,7 +77,7 @@ class MoveProgress:
             raise MoveError(visible(f"the moves are blocked: {obstacle}. {CLUSTER_CONTINUES_NOTE}"))
 
 
-def delay_lines(progresses: Sequence[Progress]) -> list[str]:
+def waiting_and_blocked_lines(progresses: Sequence[Progress]) -> list[str]:
     lines = [f"Waiting: {reason}." for progress in progresses for reason in progress.waiting]
     lines += [f"Blocked: {obstacle}." for progress in progresses for obstacle in progress.obstacles]
     return [visible(line) for line in dict.fromkeys(lines)]

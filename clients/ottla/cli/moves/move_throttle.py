@@ -42,7 +42,9 @@ class MoveThrottle:
     def __init__(self, admin: Admin, partitions: Collection[tuple[str, int]]) -> None:
         self._admin = admin
         self._partitions = {*partitions}
-        self._entries = entries_of(self._partitions, self._read_lists({t for t, _ in partitions}))
+        self._entries = entries_of(
+            self._partitions, self._read_throttled_replicas({t for t, _ in partitions})
+        )
         self._rates: set[tuple[int, str]] = set()
         """The rates to remove at the end, as pairs of broker id and setting name."""
         if self._entries:
@@ -55,12 +57,12 @@ class MoveThrottle:
         from ottla.client.configs import ConfigChange, ConfigOperation
 
         copying = [move for move in copying if move.adding]
-        is_shared = bool(self._entries) or bool(self._other_entries())
+        is_shared = bool(self._entries) or bool(self._entries_of_other_reassignments())
         wanted = wanted_entries(copying)
         missing = missing_entries(
-            wanted, self._read_lists({throttled.topic for throttled in wanted})
+            wanted, self._read_throttled_replicas({throttled.topic for throttled in wanted})
         )
-        self._change_lists(missing, ConfigOperation.APPEND)
+        self._change_throttled_replicas(missing, ConfigOperation.APPEND)
         self._entries += missing
         live = self._live_broker_ids()
         for broker_id in sorted({b for move in copying for b in (*move.adding, *move.others)}):
@@ -86,7 +88,7 @@ class MoveThrottle:
         """
         from ottla.client.configs import ConfigChange, ConfigOperation
 
-        if self._rates and not self._other_entries():
+        if self._rates and not self._entries_of_other_reassignments():
             for broker_id in sorted({broker_id for broker_id, _ in self._rates}):
                 names = sorted(name for b, name in self._rates if b == broker_id)
                 changes = [ConfigChange(name, ConfigOperation.DELETE) for name in names]
@@ -96,9 +98,13 @@ class MoveThrottle:
                     if error.code is not ErrorCode.BROKER_ID_NOT_REGISTERED:
                         raise
         self._rates.clear()
-        self._change_lists(self._entries, ConfigOperation.SUBTRACT)
+        self._change_throttled_replicas(self._entries, ConfigOperation.SUBTRACT)
         for topic in sorted({throttled.topic for throttled in self._entries}):
-            empty = [name for name, value in self._read_lists({topic})[topic].items() if not value]
+            empty = [
+                name
+                for name, value in self._read_throttled_replicas({topic})[topic].items()
+                if not value
+            ]
             if empty:
                 self._admin.alter_configs(
                     _topic_resource(topic),
@@ -106,16 +112,16 @@ class MoveThrottle:
                 )
         self._entries = []
 
-    def _other_entries(self) -> list[ListEntries]:
+    def _entries_of_other_reassignments(self) -> list[ListEntries]:
         """Return the list entries of other reassignments in progress."""
         ongoing = {
             (reassignment.topic, reassignment.index)
             for reassignment in self._admin.list_reassignments()
         }
         others = ongoing - self._partitions
-        return entries_of(others, self._read_lists({topic for topic, _ in others}))
+        return entries_of(others, self._read_throttled_replicas({topic for topic, _ in others}))
 
-    def _change_lists(self, changes: Iterable[ListEntries], operation: int) -> None:
+    def _change_throttled_replicas(self, changes: Iterable[ListEntries], operation: int) -> None:
         from ottla.client.configs import ConfigChange, ConfigOperation
 
         for throttled in changes:
@@ -124,7 +130,7 @@ class MoveThrottle:
             )
             self._admin.alter_configs(_topic_resource(throttled.topic), [change])
 
-    def _read_lists(self, topics: Iterable[str]) -> dict[str, dict[str, str]]:
+    def _read_throttled_replicas(self, topics: Iterable[str]) -> dict[str, dict[str, str]]:
         """Return the lists of throttled replicas that are set on each topic, ignoring defaults."""
         return {
             topic: {

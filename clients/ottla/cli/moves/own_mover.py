@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from ottla.cli.moves.cluster_layout import (
     ClusterLayout,
-    check_nothing_is_hidden,
+    check_all_topics_visible,
     layout_of,
     plan_for,
 )
@@ -108,7 +108,7 @@ def targets_for_broker(
     true, this also sets or clears the broker's drained flag.
     """
     layout = layout_of(admin)
-    check_nothing_is_hidden(admin, layout, [broker_id] if is_drain else layout.live_ids)
+    check_all_topics_visible(admin, layout, [broker_id] if is_drain else layout.live_ids)
     changes = _plan_drain_or_fill(layout, broker_id, is_drain=is_drain)
     if not dry_run and is_drain != (broker_id in layout.drained):
         _set_drained(admin, broker_id, drained=is_drain)

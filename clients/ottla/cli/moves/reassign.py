@@ -148,7 +148,7 @@ def plan(
       ottla reassign plan --drain 3 --out plan.json
     """
     from ottla.cli.moves.cluster_layout import (
-        check_nothing_is_hidden,
+        check_all_topics_visible,
         layout_of,
         parse_ids,
         plan_for,
@@ -161,7 +161,7 @@ def plan(
         layout = layout_of(admin)
         if not topics:
             left_out = () if named is None else {*layout.live_ids} - named
-            check_nothing_is_hidden(admin, layout, [*(drain or ()), *left_out])
+            check_all_topics_visible(admin, layout, [*(drain or ()), *left_out])
     if layout.hidden_topics and not topics:
         note("warning: the plan leaves out the topics that you may not describe.")
     if named is not None:
@@ -340,7 +340,7 @@ def _show_reassignments(rows: Sequence[tuple[OngoingReassignment, int, int]]) ->
 
 
 def _show_goals(move_status: MoveStatus) -> None:
-    from ottla.cli.moves.move_progress import delay_lines
+    from ottla.cli.moves.move_progress import waiting_and_blocked_lines
 
     progresses = [move_status.moves]
     for status in move_status.goals:
@@ -354,7 +354,7 @@ def _show_goals(move_status: MoveStatus) -> None:
                 f"{bytes_text(progress.bytes_left)} left"
             )
         say(f"{line}.")
-    for line in delay_lines(progresses):
+    for line in waiting_and_blocked_lines(progresses):
         suggest(line)
 
 

@@ -313,7 +313,7 @@ def replace(
             dead = plan.machine(old)
             plan = plan.with_replaced(dead, new, rack)
             if not force:
-                _refuse_running(plan, dead, "stop it there with 'ottla deploy uninstall'")
+                _check_machine_is_stopped(plan, dead, "stop it there with 'ottla deploy uninstall'")
         successor = plan.machine(new)
         folder.check_retention(plan)
         if not execute:
@@ -355,7 +355,7 @@ def remove(
         if not force:
             drains = ", ".join(f"'ottla broker drain {broker_id}'" for broker_id in old.broker_ids)
             remedy = f"run {drains}, and 'ottla deploy uninstall' there"
-            _refuse_running(plan, old, remedy)
+            _check_machine_is_stopped(plan, old, remedy)
         folder.check_retention(plan)
         if not execute:
             _show_dry_run(old.host, "delete its folder", json_output)
@@ -434,7 +434,7 @@ def _broker_counts(
     return counts * len(hosts) if len(counts) == 1 else counts
 
 
-def _refuse_running(plan: Plan, machine: Machine, remedy: str) -> None:
+def _check_machine_is_stopped(plan: Plan, machine: Machine, remedy: str) -> None:
     """Raise ConfigError if a broker of the machine still accepts connections.
 
     Revoking the machine's certificate would lock that broker out. `remedy` is the error's advice.

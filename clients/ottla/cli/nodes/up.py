@@ -135,7 +135,7 @@ def up(
         secure=secure,
         quiet=json_output,
     ) as (cluster, seconds):
-        _warn_of_port(port, len(cluster.plan.nodes))
+        _warn_of_ephemeral_port(port, len(cluster.plan.nodes))
         if declaration is not None:
             target = Target(cluster.plan.bootstrap, cluster.security)
             if not apply_at_start(declaration, target, quiet=json_output) and detach:
@@ -145,7 +145,7 @@ def up(
         else:
             _print_ready(cluster, seconds, detach=detach)
             if archive:
-                _warn_of_archive(cluster)
+                _warn_if_archive_unwritten(cluster)
         if not detach:
             watch_until_interrupted(cluster, quiet=json_output)
 
@@ -200,7 +200,7 @@ def started_cluster(
         yield cluster, time.monotonic() - started
 
 
-def _warn_of_port(port: int | None, brokers: int) -> None:
+def _warn_of_ephemeral_port(port: int | None, brokers: int) -> None:
     from ottla.tools.local.plan import EPHEMERAL_PORT_MIN, HTTP_PORT_DISTANCE
 
     highest = EPHEMERAL_PORT_MIN - HTTP_PORT_DISTANCE - brokers
@@ -379,7 +379,7 @@ def _start_nodes(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
         note(f"warning: no broker leads partition {leaderless[0]}{more}; run 'ottla doctor'")
 
 
-def _warn_of_archive(cluster: LocalCluster) -> None:
+def _warn_if_archive_unwritten(cluster: LocalCluster) -> None:
     """Wait until the cluster has written to its archive, and print a warning if it does not.
 
     The first write is a manifest, the object that lists the archive's contents. A broker starts

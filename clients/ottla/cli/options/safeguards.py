@@ -17,7 +17,7 @@ from typing import Annotated, TextIO
 import typer
 
 from ottla.cli.terminal.output import fail, note, visible
-from ottla.core.system.operating_system import terminal_to_read
+from ottla.core.system.operating_system import readable_terminal_path
 
 DryRunOption = Annotated[
     bool, typer.Option("--dry-run", help="Show the change, but do not make it.")
@@ -74,7 +74,7 @@ def confirm_on_terminal(action: str) -> None:
         _ask(visible(action), sys.stdin)
     elif sys.stderr.isatty():
         with contextlib.suppress(OSError):
-            if name := terminal_to_read(sys.stderr.fileno()):
+            if name := readable_terminal_path(sys.stderr.fileno()):
                 with open(name, encoding="utf-8", errors="replace") as terminal:
                     _ask(visible(action), terminal)
 

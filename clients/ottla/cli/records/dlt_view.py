@@ -131,13 +131,15 @@ def print_report(report: Report, selection: Selection, *, executed: bool, as_jso
         place = f"{selection.topic}-{problem.partition} offset {problem.offset}"
         say(f"Cannot send {place}: {printable(problem.reason)}")
     send, skip = ("Sent", "Skipped") if executed else ("Would send", "Would skip")
-    say(f"{send} {_counted(report.sent.total(), 'record')}.")
+    say(f"{send} {_count_with_noun(report.sent.total(), 'record')}.")
     if report.without_headers:
         say(f"{send} {report.without_headers} of them without headers: the original is deleted.")
     if report.duplicates:
-        say(f"{skip} {_counted(report.duplicates, 'further letter')} about the same records.")
+        say(
+            f"{skip} {_count_with_noun(report.duplicates, 'further letter')} about the same records."
+        )
     if report.unsendable and selection.skip_unsendable:
-        say(f"{skip} {_counted(report.unsendable, 'unsendable letter')}.")
+        say(f"{skip} {_count_with_noun(report.unsendable, 'unsendable letter')}.")
 
 
 def printable(text: str | bytes | None, characters_max: int | None = None) -> str:
@@ -213,7 +215,7 @@ def _time(timestamp_ms: int | None) -> str:
         return f"{timestamp_ms} ms after 1970"
 
 
-def _counted(count: int, noun: str) -> str:
+def _count_with_noun(count: int, noun: str) -> str:
     return f"{count} {noun}{'' if count == 1 else 's'}"
 
 

@@ -100,11 +100,11 @@ class Form:
     With None, a byte-order mark selects the encoding. Without a mark, the bytes are left unchanged
     unless they are recognized as UTF-16.
     """
-    cr_ends: bool = False
+    has_cr_line_ends: bool = False
     """Whether lines end with CR alone."""
     line_count: int | None = None
     """The number of lines up to the last that is not empty, or None if it is unknown."""
-    empty_at_end: int = 0
+    trailing_empty_lines: int = 0
     """The number of empty lines at the end of the file."""
 
 
@@ -128,7 +128,7 @@ class Utf8Stream:
             if self._decoder is not None:
                 chunk = self._decoder.decode(chunk).encode()
             if chunk:
-                return chunk.replace(b"\r", b"\n") if self._form.cr_ends else chunk
+                return chunk.replace(b"\r", b"\n") if self._form.has_cr_line_ends else chunk
         return b"" if self._decoder is None else self._decoder.decode(b"", final=True).encode()
 
     def _detect_encoding(self, chunk: bytes) -> bytes:

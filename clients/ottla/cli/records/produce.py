@@ -304,7 +304,7 @@ def produce(
                 target, acks, compression, transactional_id, _PARTITIONERS[partitioner]
             ) as producer,
         ):
-            skipped = form.empty_at_end
+            skipped = form.trailing_empty_lines
             if single_record is not None:
                 _send(producer, topic, single_record)
             else:

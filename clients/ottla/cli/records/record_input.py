@@ -32,7 +32,7 @@ _RECORD_JSON_WARNING: Final = (
     "looks like a record in JSON, but the whole line is sent as a value; add --records to use its "
     "fields, or --lines to confirm"
 )
-_WAITING_LINES_MAX: Final = 100
+_LEADING_BLANK_LINES_MAX: Final = 100
 _RECORD_ONLY_FIELDS: Final = frozenset({"key_base64", "value_base64", "value_json", "headers"})
 
 
@@ -76,7 +76,7 @@ class RecordReader:
         """
         held_lines = []
         if self.reads_records is None and self.has_json_option:
-            for number, line in islice(lines, _WAITING_LINES_MAX):
+            for number, line in islice(lines, _LEADING_BLANK_LINES_MAX):
                 held_lines.append((number, line))
                 if not _is_blank(line):
                     self.reads_records = self._detect_json_records(number, line)

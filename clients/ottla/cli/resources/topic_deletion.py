@@ -39,7 +39,9 @@ _INTERNAL_TOPICS: Final = {
     "__transaction_state": "the state of all transactions",
     "__share_group_state": "the progress of all share groups",
 }
-_SCHEMAS_CONTENT: Final = "the schema registry, whose ids the records of other topics need"
+_SCHEMAS_TOPIC_DESCRIPTION: Final = (
+    "the schema registry, whose ids the records of other topics need"
+)
 
 IdOption = Annotated[
     str | None,
@@ -100,7 +102,7 @@ def delete(
         admin.cluster.confirm(None if purge else [], required=execute and purge)
         deleted = _topics_to_purge(admin, names, topic_id) if purge else {}
         if not execute or must_ask(yes):
-            _note_stopped_copies(bootstrap, names)
+            _warn_of_stopped_mirror_topics(bootstrap, names)
         if execute and must_ask(yes):
             confirm(
                 _deletion_lines(admin, bootstrap, names, deleted), "Purge" if purge else "Delete"
@@ -182,11 +184,11 @@ def _deletion_lines(
         elif name in existing:
             count, size = len(existing[name].partitions), "an unknown number of records"
             with _best_effort_admin(bootstrap) as optional_admin:
-                size = f"up to {_counted(_record_count(optional_admin, name, count), 'record')}"
-            yield f"Topic {name}: {_counted(count, 'partition')}, {size}, and the groups' offsets"
+                size = f"up to {_count_with_noun(_record_count(optional_admin, name, count), 'record')}"
+            yield f"Topic {name}: {_count_with_noun(count, 'partition')}, {size}, and the groups' offsets"
 
 
-def _note_stopped_copies(bootstrap: str | None, names: Sequence[str]) -> None:
+def _warn_of_stopped_mirror_topics(bootstrap: str | None, names: Sequence[str]) -> None:
     """Warn of each topic that a mirror has stopped copying from another cluster."""
     from ottla.protocol.calls.mirror import STOPPED
 
@@ -408,7 +410,7 @@ def undelete(
         print_json({"name": name, "topic_id": uuid_text(topic.topic_id), "undeleted": execute})
     else:
         summary = f"Undeleted topic {name}" if execute else f"Topic {name} could be undeleted"
-        say(f"{summary}: {_counted(topic.partition_count, 'partition')}.")
+        say(f"{summary}: {_count_with_noun(topic.partition_count, 'partition')}.")
     if fault is not None:
         fail(fault)
         raise typer.Exit(1)
@@ -500,7 +502,7 @@ def _refuse_internal(bootstrap: str | None, names: Sequence[str]) -> None:
     """End the command if one of the topics stores the cluster's own state, schemas or audit log."""
     from ottla.client.configs import ConfigResource, ResourceKind
 
-    contents = {**_INTERNAL_TOPICS, "_schemas": _SCHEMAS_CONTENT}
+    contents = {**_INTERNAL_TOPICS, "_schemas": _SCHEMAS_TOPIC_DESCRIPTION}
     with _best_effort_admin(bootstrap) as admin:
         for broker in admin.describe_cluster().brokers[:1]:
             for entry in admin.describe_configs(
@@ -509,7 +511,7 @@ def _refuse_internal(bootstrap: str | None, names: Sequence[str]) -> None:
                 if entry.name == "audit.log.topic" and entry.value:
                     contents[entry.value] = "the audit log"
                 elif entry.name == "http.schemas.topic" and entry.value:
-                    contents[entry.value] = _SCHEMAS_CONTENT
+                    contents[entry.value] = _SCHEMAS_TOPIC_DESCRIPTION
     for name in names:
         if name in contents:
             fail(f"topic '{name}' contains {contents[name]}: nothing is deleted without --execute")
@@ -525,7 +527,7 @@ def _best_effort_admin(bootstrap: str | None, seconds: float = LOOK_SECONDS) -> 
         yield admin
 
 
-def _counted(count: int, noun: str) -> str:
+def _count_with_noun(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 

@@ -117,7 +117,7 @@ def add(
         raise typer.BadParameter("--generate and --new-password-file exclude each other")
     password = _new_password(name, new_password_file, generate=generate) if execute else None
     if password is not None:
-        _warn_if_unusual(password)
+        _warn_if_not_portable(password)
     with common.admin(bootstrap) as admin:
         before = admin.describe_users([name])
         accounts = admin.describe_accounts([name])
@@ -297,7 +297,7 @@ def change_password(
         admin.describe_accounts([name])
         if execute:
             password = _new_password(name, new_password_file, generate=generate)
-            _warn_if_unusual(password)
+            _warn_if_not_portable(password)
             admin.change_password(name, current, password)
             password_field = {"password": password} if generate else {}
     if json_output:
@@ -624,7 +624,7 @@ def _parse_mechanism(text: str) -> ScramMechanism:
     raise typer.BadParameter(f"expected {known}, not '{text}'", param_hint="--mechanism")
 
 
-def _warn_if_unusual(password: str) -> None:
+def _warn_if_not_portable(password: str) -> None:
     from ottla.client.administration.users import is_portable
 
     if not is_portable(password):

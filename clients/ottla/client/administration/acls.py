@@ -24,7 +24,7 @@ from ottla.protocol.messages.delete_acls_response import DeleteAclsResponse
 from ottla.protocol.messages.describe_acls_request import DescribeAclsRequest
 from ottla.protocol.messages.describe_acls_response import DescribeAclsResponse
 
-_SUBJECT = "access control entries"
+_ERROR_SUBJECT = "access control entries"
 
 
 def describe_acls(cluster: Cluster, wanted: AclFilter) -> list[Acl]:
@@ -45,12 +45,12 @@ def describe_acls(cluster: Cluster, wanted: AclFilter) -> list[Acl]:
 
     def attempt() -> list[Acl]:
         response = cluster.ask(ApiKey.DESCRIBE_ACLS, request, DescribeAclsResponse)
-        check_code(response.error_code, _SUBJECT, response.error_message)
+        check_code(response.error_code, _ERROR_SUBJECT, response.error_message)
         return [
             _to_acl(resource, entry) for resource in response.resources for entry in resource.acls
         ]
 
-    return cluster.retry(f"describing {_SUBJECT}", attempt)
+    return cluster.retry(f"describing {_ERROR_SUBJECT}", attempt)
 
 
 def create_acls(cluster: Cluster, acls: Sequence[Acl]) -> None:
@@ -76,9 +76,9 @@ def create_acls(cluster: Cluster, acls: Sequence[Acl]) -> None:
     def attempt() -> None:
         response = cluster.ask(ApiKey.CREATE_ACLS, request, CreateAclsResponse)
         for result in response.results:
-            check_code(result.error_code, _SUBJECT, result.error_message)
+            check_code(result.error_code, _ERROR_SUBJECT, result.error_message)
 
-    cluster.retry(f"adding {_SUBJECT}", attempt)
+    cluster.retry(f"adding {_ERROR_SUBJECT}", attempt)
 
 
 def delete_acls(cluster: Cluster, filters: Sequence[AclFilter]) -> list[Acl]:
@@ -105,13 +105,13 @@ def delete_acls(cluster: Cluster, filters: Sequence[AclFilter]) -> list[Acl]:
         response = cluster.ask(ApiKey.DELETE_ACLS, request, DeleteAclsResponse)
         removed: dict[Acl, None] = {}
         for result in response.filter_results:
-            check_code(result.error_code, _SUBJECT, result.error_message)
+            check_code(result.error_code, _ERROR_SUBJECT, result.error_message)
             for entry in result.matching_acls:
-                check_code(entry.error_code, _SUBJECT, entry.error_message)
+                check_code(entry.error_code, _ERROR_SUBJECT, entry.error_message)
                 removed[_to_acl(entry, entry)] = None
         return list(removed)
 
-    return cluster.retry(f"removing {_SUBJECT}", attempt)
+    return cluster.retry(f"removing {_ERROR_SUBJECT}", attempt)
 
 
 def _to_acl(resource: Any, entry: Any) -> Acl:

@@ -62,7 +62,7 @@ LIST_CHARACTERS_MAX: Final = 32_000
 The limit leaves room for the other arguments within ARGUMENT_CHARACTERS_MAX.
 """
 POLL_MS: Final = 500
-_PENDING: Final = object()
+_CALL_STILL_PENDING: Final = object()
 """The result of an attempt while the broker is still working on the call."""
 
 
@@ -102,15 +102,15 @@ def ask(
                 "connect to the cluster that receives the copy, which needs Ottla 0.4 or later",
             )
         except CallPendingError:
-            return _PENDING
+            return _CALL_STILL_PENDING
         except ProtocolError as error:
             if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
                 # This code means that the source failed; do not retry.
                 raise OttlaError(error.message) from error
             raise
 
-    response = _PENDING
-    while response is _PENDING:
+    response = _CALL_STILL_PENDING
+    while response is _CALL_STILL_PENDING:
         response = cluster.retry(f"mirror {action}", attempt, retry_ms)
     return cast(T, response)
 

@@ -75,7 +75,7 @@ def send(
     if_unknown: str,
 ) -> ResultT:
     """Send a call once in the old form, and return its result like `calls.send_call`."""
-    if (special := _SPECIAL_FORMS.get(declared.name)) is not None:
+    if (special := _LEGACY_SENDERS_BY_CALL.get(declared.name)) is not None:
         result: ResultT | None = special(connection, arguments)
         if result is None:
             raise UnsupportedApiError(if_unknown)
@@ -228,7 +228,7 @@ def _registry_address(connection: Connection, _: NoArguments) -> RegistryOffer |
     return RegistryOffer(tuple(urls.split(",")), needs_login=entries.get(LOGIN) == "true")
 
 
-_SPECIAL_FORMS: Final[Mapping[str, Callable[[Connection, Any], Any]]] = {
+_LEGACY_SENDERS_BY_CALL: Final[Mapping[str, Callable[[Connection, Any], Any]]] = {
     table.USER_DESCRIBE.name: _describe_users,
     table.USER_ALTER.name: _alter_user,
     table.USER_CHANGE_PASSWORD.name: _change_password,

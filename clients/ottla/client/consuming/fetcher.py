@@ -209,8 +209,8 @@ class Fetcher:
         self._retry_at_ms = 0
         self._backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         self._sockets_checked_ms = 0
-        self._check_at_ms = cluster.now_ms() + FIRST_CHECK_MS
-        self._active: set[TopicPartition] = set()
+        self._next_leader_check_ms = cluster.now_ms() + FIRST_CHECK_MS
+        self._partitions_with_records: set[TopicPartition] = set()
         """The partitions that have received records since the last check."""
         self._error: OttlaError | None = None
         """One partition's error, raised later so that no records of other partitions are dropped.
@@ -323,12 +323,15 @@ class Fetcher:
                 self._partitions[key].position = listed.offset or 0
 
     def _check_idle_leaders(self) -> None:
-        if self._cluster.now_ms() < self._check_at_ms or not self._in_flight:
+        if self._cluster.now_ms() < self._next_leader_check_ms or not self._in_flight:
             return
-        idle = {topic for topic, _ in self._partitions.keys() - self._active}
+        idle = {topic for topic, _ in self._partitions.keys() - self._partitions_with_records}
         if idle and len(self._cluster.brokers) > 1:
             self._cluster.check_leaders(idle)
-        self._check_at_ms, self._active = self._cluster.now_ms() + IDLE_CHECK_MS, set()
+        self._next_leader_check_ms, self._partitions_with_records = (
+            self._cluster.now_ms() + IDLE_CHECK_MS,
+            set(),
+        )
 
     def _fetch(self, max_wait_ms: int) -> None:
         """Send a long poll to every leader that has none in flight."""
@@ -445,7 +448,7 @@ class Fetcher:
                 for transaction in data.aborted_transactions or ()
             )
             partition.records = self._decode(partition, memoryview(data.records), aborted)
-            self._active.add(key)
+            self._partitions_with_records.add(key)
         if out_of_range:
             self._on_out_of_range(out_of_range, flight)
 

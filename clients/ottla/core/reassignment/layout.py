@@ -105,14 +105,14 @@ class Layout:
         self.total = Load()
         self.partitions: list[PlannedPartition] = []
         self.topics: dict[str, list[PlannedPartition]] = {}
-        self._free_bytes = {
+        self._free_bytes_per_disk = {
             broker_id: [*broker.disks]
             for broker_id, broker in brokers_by_id.items()
             if broker.disks
         }
         for broker, description in brokers_by_id.items():
             if description.free_bytes is not None:
-                self._free_bytes.setdefault(broker, [description.free_bytes])
+                self._free_bytes_per_disk.setdefault(broker, [description.free_bytes])
         loads: defaultdict[str, Load] = defaultdict(Load)
         for place in sorted(places, key=lambda place: -place.size_bytes):
             partition = PlannedPartition(place, loads[place.topic])
@@ -129,7 +129,7 @@ class Layout:
             return True
         if self.brokers[broker].is_drained or broker in partition.place.barred:
             return False
-        free = self._free_bytes.get(broker)
+        free = self._free_bytes_per_disk.get(broker)
         return free is None or partition.place.size_bytes <= max(free)
 
     def replicas_in_rack(
@@ -186,7 +186,9 @@ class Layout:
         for load in (partition.topic, self.total):
             load.replicas[broker] += sign
             load.bytes[broker] += size
-        if broker not in partition.place.replicas and (free := self._free_bytes.get(broker)):
+        if broker not in partition.place.replicas and (
+            free := self._free_bytes_per_disk.get(broker)
+        ):
             # Choose the fullest disk that fits, to keep space on the others for large replicas.
             if sign > 0:
                 partition.disks[broker] = min(

@@ -227,9 +227,9 @@ class SpreadOptimizer:
             at = cycle.index(_VIRTUAL_NODE)
             cycle = [*cycle[at:-1], *cycle[: at + 1]]
         moves = [edges[pair][1] for pair in itertools.pairwise(cycle)]
-        return self._improving_part([move for move in moves if move is not None])
+        return self._improving_part_of_rotation([move for move in moves if move is not None])
 
-    def _improving_part(self, moves: list[_Move]) -> list[_Move] | None:
+    def _improving_part_of_rotation(self, moves: list[_Move]) -> list[_Move] | None:
         """Return the rotation, or a part of it that improves the spread.
 
         The weight of each move is computed as if it were the item's only move. If a rotation moves
@@ -250,7 +250,9 @@ class SpreadOptimizer:
             across = _Move(later.item, earlier.source, later.target)
             back = _Move(later.item, later.source, earlier.target)
             for part in ([*moves[:i], across, *moves[j + 1 :]], [back, *moves[i + 1 : j]]):
-                found = self._improving_part([move for move in part if move.source != move.target])
+                found = self._improving_part_of_rotation(
+                    [move for move in part if move.source != move.target]
+                )
                 if found is not None:
                     return found
             return None

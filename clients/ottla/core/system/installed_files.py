@@ -29,7 +29,7 @@ from types import CodeType
 from typing import IO, Final, NamedTuple
 
 _BUFFER_BYTES: Final = 256 * 1024
-_NEVER_LOADED: Final = ("__pycache__", ".md", ".pyi", ".schema")
+_SKIPPED_SUFFIXES: Final = ("__pycache__", ".md", ".pyi", ".schema")
 _SUFFIXES: Final = sorted(all_suffixes(), key=lambda suffix: (suffix == ".pyc", suffix == ".py"))
 """The suffixes of modules in Python's order of preference: extensions, source, bytecode."""
 
@@ -148,8 +148,8 @@ class InstalledFiles:
 
     def activate(self) -> None:
         """Apply these files to all later imports of this process."""
-        global _active
-        _active = self
+        global _active_installed_files
+        _active_installed_files = self
         sys.meta_path.insert(sys.meta_path.index(PathFinder), self)
 
     def find_spec(
@@ -220,12 +220,12 @@ class _Loader(SourceFileLoader):
         return compile(self._files.read(self.path), self.path, "exec", dont_inherit=True)
 
 
-_active: InstalledFiles | None = None
+_active_installed_files: InstalledFiles | None = None
 
 
 def active_files() -> InstalledFiles | None:
     """Return this process's snapshot of the installed files, or None outside a node."""
-    return _active
+    return _active_installed_files
 
 
 def keep_installed_files(packages: Iterable[str]) -> None:
@@ -260,16 +260,19 @@ def keep_installed_files(packages: Iterable[str]) -> None:
 
 def read_package_file(path: os.PathLike[str]) -> bytes:
     """Return the content of a file in one of Ottla's packages, as it was when the node started."""
-    if _active is not None:
+    if _active_installed_files is not None:
         with suppress(KeyError):
-            return _active.read(os.path.abspath(path))
+            return _active_installed_files.read(os.path.abspath(path))
     with open(path, "rb") as file:
         return file.read()
 
 
 def list_package_folder(folder: os.PathLike[str]) -> list[str]:
     """Return the names of the files in a package's folder, as they were when the node started."""
-    wanted, paths = os.path.abspath(folder), () if _active is None else _active.paths()
+    wanted, paths = (
+        os.path.abspath(folder),
+        () if _active_installed_files is None else _active_installed_files.paths(),
+    )
     names = [name for parent, name in map(os.path.split, paths) if parent == wanted]
     return names or os.listdir(folder)
 
@@ -303,7 +306,7 @@ def _files_in(folders: Iterable[str]) -> Iterator[str]:
     for folder in folders:
         with suppress(OSError):
             for entry in list(os.scandir(folder)):
-                if not (entry.name.startswith(".") or entry.name.endswith(_NEVER_LOADED)):
+                if not (entry.name.startswith(".") or entry.name.endswith(_SKIPPED_SUFFIXES)):
                     if entry.is_dir():
                         yield from _files_in([entry.path])
                     elif entry.is_file():

@@ -49,7 +49,7 @@ PLATFORM: Final[str] = sys.platform
 IS_POSIX: Final = _fcntl is not None and sys.platform != "win32"
 LOCKS_FILE = Path("/proc/locks")
 
-_PROGRAM_SECONDS_MAX: Final = 10.0
+_COMMAND_TIMEOUT_SECONDS: Final = 10.0
 _PARENT_POLL_SECONDS: Final = 0.02
 _MFD_CLOEXEC: Final = 1
 _PR_SET_PDEATHSIG: Final = 1
@@ -122,7 +122,7 @@ def detect_dead_peer(connection: socket.socket, seconds: int) -> None:
             connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
-_ESTABLISHED: Final = {"TCP_INFO": 1, "TCP_CONNECTION_INFO": 4}
+_ESTABLISHED_STATE_BY_OPTION: Final = {"TCP_INFO": 1, "TCP_CONNECTION_INFO": 4}
 """The socket options of Linux and macOS whose first byte is the TCP state, each with the value of
 that byte for an established connection.
 """
@@ -132,7 +132,7 @@ def has_peer_closed(connection: socket.socket) -> bool:
     """Return whether the peer has closed a TCP connection, even if bytes before its end
     are unread.
     """
-    for name, established in _ESTABLISHED.items():
+    for name, established in _ESTABLISHED_STATE_BY_OPTION.items():
         if (option := getattr(socket, name, None)) is not None:
             try:
                 return connection.getsockopt(socket.IPPROTO_TCP, option, 256)[0] != established
@@ -350,7 +350,7 @@ def delayed_btrfs_bytes(descriptor: int) -> int:
     return sum(int((folder / file).read_text()) for file in ("bytes_reserved", "bytes_may_use"))
 
 
-def terminal_to_read(descriptor: int) -> str | None:
+def readable_terminal_path(descriptor: int) -> str | None:
     """Return the path from which to read the terminal of `descriptor`. Raises OSError.
 
     Returns None for a job in the background, which would be stopped when it reads.
@@ -725,7 +725,7 @@ def _command_output(*command: str) -> str | None:
             capture_output=True,
             text=True,
             check=False,
-            timeout=_PROGRAM_SECONDS_MAX,
+            timeout=_COMMAND_TIMEOUT_SECONDS,
             env={**os.environ, "LC_ALL": "C", "TZ": "UTC"},
         ).stdout.strip()
     except (OSError, subprocess.TimeoutExpired):
@@ -751,7 +751,7 @@ def move_to_this_core(thread: threading.Thread, core: int | None) -> int | None:
 
     Returns None if the system cannot do that, like macOS.
     """
-    if (get_core := core_getter()) is None:
+    if (get_core := load_sched_getcpu()) is None:
         return None
     current_core: int = get_core()
     if current_core != core:
@@ -763,7 +763,7 @@ def move_to_this_core(thread: threading.Thread, core: int | None) -> int | None:
 
 
 @functools.cache
-def core_getter() -> Any:
+def load_sched_getcpu() -> Any:
     """Return a function that returns the core of its caller, or None if the system has none."""
     ctypes = _optional_module("ctypes") if hasattr(os, "sched_setaffinity") else None
     return getattr(ctypes.PyDLL(None), "sched_getcpu", None) if ctypes else None

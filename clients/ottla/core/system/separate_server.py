@@ -33,7 +33,7 @@ from ottla import __version__
 from ottla.core.errors import ConfigError
 from ottla.core.system import installation
 
-VARIABLE: Final = "OTTLA_SERVER_PATH"
+SERVER_PATH_VARIABLE: Final = "OTTLA_SERVER_PATH"
 _COMMAND: Final = "ottla-server"
 _PROBE_CODE: Final = (
     "import ottla, sys; from ottla_server import main; "
@@ -57,7 +57,7 @@ def server_python() -> str | None:
     Raises ServerMissing. Always run the interpreter with -I, or it would import the project's
     libraries from PYTHONPATH.
     """
-    if named := os.environ.get(VARIABLE):
+    if named := os.environ.get(SERVER_PATH_VARIABLE):
         return _python_at(named)
     if (folder := installation.server_folder()) is None:
         return _search_server_python()
@@ -102,11 +102,11 @@ def _python_at(named: str) -> str:
                 return _probe_server(command.resolve().parent, commit=None)
             except ServerMissing as fault:
                 raise ServerMissing(
-                    f"{VARIABLE} must name a server of version {__version__}, but {fault}; "
+                    f"{SERVER_PATH_VARIABLE} must name a server of version {__version__}, but {fault}; "
                     "correct or remove the variable"
                 ) from None
     raise ServerMissing(
-        f"{VARIABLE} names {named}, which is neither the command {_COMMAND} nor its environment; "
+        f"{SERVER_PATH_VARIABLE} names {named}, which is neither the command {_COMMAND} nor its environment; "
         "correct or remove the variable"
     )
 

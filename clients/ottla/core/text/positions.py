@@ -30,7 +30,7 @@ TIME_FORMS: Final = (
     "2026-01-31 12:00 (UTC), 2026-01-31T12:00:00+01:00, yesterday 14:00, -2h, or milliseconds "
     "since 1970"
 )
-_TEXT_MAX: Final = 100
+_TEXT_CHARACTERS_MAX: Final = 100
 """The most characters of a time (inclusive). Errors quote no more than this."""
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _MILLISECOND: Final = timedelta(milliseconds=1)
@@ -99,7 +99,7 @@ def parse_time(text: str, *, now_ms: int, zone: tzinfo | None = None) -> Moment:
     `zone` applies if the text names no zone. The default is UTC.
     """
     text = _normalize_text(text)
-    if len(text) <= _TEXT_MAX:
+    if len(text) <= _TEXT_CHARACTERS_MAX:
         if found := re.fullmatch(r"([0-9]{1,18}) ?ms (?:after|since) 1970", text):
             return Moment(int(found[1]))
         if found := re.fullmatch(r"@?(?:([0-9]{13})|([0-9]{10}(?:\.[0-9]{1,9})?))", text):
@@ -119,7 +119,9 @@ def parse_time(text: str, *, now_ms: int, zone: tzinfo | None = None) -> Moment:
             return _parse_calendar_time(found, now_ms, zone or UTC)
         if parse_duration_ms(text) is not None:
             raise ConfigError(f"'{text}' is a duration; write -{text} for that long ago")
-    raise UnknownFormError(f"'{text[:_TEXT_MAX]}' is not a date and time; write {TIME_FORMS}")
+    raise UnknownFormError(
+        f"'{text[:_TEXT_CHARACTERS_MAX]}' is not a date and time; write {TIME_FORMS}"
+    )
 
 
 def parse_position(
@@ -152,7 +154,7 @@ def parse_position(
         return Position("time", moment=parse_time(time, now_ms=now_ms, zone=zone))
     except UnknownFormError:
         raise UnknownFormError(
-            f"'{text[:_TEXT_MAX]}' is no place in a log; write earliest, latest, an offset, a "
+            f"'{text[:_TEXT_CHARACTERS_MAX]}' is no place in a log; write earliest, latest, an offset, a "
             f"shift such as -100, a cursor such as 0:17,1:4, or a time such as {TIME_FORMS}"
         ) from None
 
@@ -180,7 +182,7 @@ def parse_partitions(text: str, topic: str, count: int, chosen_max: int | None =
         found = _RANGE.fullmatch(part.strip())
         if found is None or int(found[1]) > int(found[2] or found[1]):
             raise ConfigError(
-                f"'{part[:_TEXT_MAX]}' is no partition; write 3, or several as 0,2,10-19"
+                f"'{part[:_TEXT_CHARACTERS_MAX]}' is no partition; write 3, or several as 0,2,10-19"
             )
         first, last = int(found[1]), int(found[2] or found[1])
         if last >= count:
@@ -218,7 +220,9 @@ def _parse_cursor(text: str, partitions: int | None) -> dict[int, int]:
     pairs = [(int(index), int(offset)) for index, offset in re.findall(r"(\d+):(\d+)", text)]
     cursor = dict(pairs)
     if len(cursor) < len(set(pairs)):
-        raise ConfigError(f"the cursor '{text[:_TEXT_MAX]}' has two offsets for one partition")
+        raise ConfigError(
+            f"the cursor '{text[:_TEXT_CHARACTERS_MAX]}' has two offsets for one partition"
+        )
     is_of_other_topic = partitions is not None and min(cursor) >= partitions
     looks_like_time = re.fullmatch(r"([01]?[0-9]|2[0-3]):[0-5][0-9]", text)
     if looks_like_time and (is_of_other_topic or text != cursor_text(cursor)):
@@ -227,7 +231,7 @@ def _parse_cursor(text: str, partitions: int | None) -> dict[int, int]:
         )
     if is_of_other_topic:
         raise UnknownPartitionError(
-            f"the cursor '{text[:_TEXT_MAX]}' belongs to another topic: this one has no partition "
+            f"the cursor '{text[:_TEXT_CHARACTERS_MAX]}' belongs to another topic: this one has no partition "
             f"{min(cursor)}"
         )
     return cursor

@@ -108,7 +108,7 @@ class _Terminal(io.RawIOBase):
         self._type_ahead_bytes = 0
         """How many of the unread bytes the line mode has already edited and shown."""
         self._line_bytes_max = _line_limit_bytes(descriptor)
-        self._shows_input = False
+        self._echoes_input = False
         self._is_echo_blocked = False
         self._editor = LineEditor(_editing_keys(descriptor))
         try:  # `descriptor` may be read-only, and O_NONBLOCK on it would affect the shell
@@ -198,7 +198,7 @@ class _Terminal(io.RawIOBase):
             termios.tcsetattr(self._descriptor, when, mode)
         except termios.error as error:
             raise ConfigError(f"cannot read the terminal: {error.args[-1]}") from None
-        self._shows_input = bool(flags & termios.ECHO) and not self._is_secret
+        self._echoes_input = bool(flags & termios.ECHO) and not self._is_secret
         if flags & termios.ICANON:
             unread = fcntl.ioctl(self._descriptor, termios.FIONREAD, struct.pack("i", 0))
             (self._type_ahead_bytes,) = struct.unpack("i", unread)
@@ -229,7 +229,7 @@ class _Terminal(io.RawIOBase):
         terminal but never reads from it.
         """
         with contextlib.suppress(OSError):
-            while data and self._shows_input:
+            while data and self._echoes_input:
                 seconds = 0 if self._is_echo_blocked else _ECHO_SECONDS_MAX
                 self._is_echo_blocked = not select.select([], [self._echo_descriptor], [], seconds)[
                     1

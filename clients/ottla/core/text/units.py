@@ -14,7 +14,7 @@ from ottla.core.errors import ConfigError
 _NUMBER: Final = r"\d+(?:\.\d+)?"
 _SIZE: Final = re.compile(rf"({_NUMBER})\s*([kmgt]?i?)(?:b|bytes?)?(?:/s)?", re.IGNORECASE)
 _DURATION: Final = re.compile(rf"({_NUMBER})\s*([a-zµ]+)\s*", re.IGNORECASE)
-_POWERS: Final = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4}
+_EXPONENT_BY_SIZE_PREFIX: Final = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4}
 _MS_PER_UNIT: Final = {
     **dict.fromkeys(("ms", "milliseconds", "millisecond"), 1),
     **dict.fromkeys(("s", "sec", "secs", "seconds", "second"), 1_000),
@@ -65,7 +65,7 @@ def parse_size(text: str) -> int | None:
         return None
     unit = match[2].lower()
     base = 1_024 if unit.endswith("i") else 1_000
-    size = Decimal(match[1]) * base ** _POWERS[unit[:1]]
+    size = Decimal(match[1]) * base ** _EXPONENT_BY_SIZE_PREFIX[unit[:1]]
     return int(size) if size == int(size) else None
 
 

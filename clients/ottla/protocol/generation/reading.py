@@ -33,7 +33,7 @@ from ottla.protocol.generation.schema import (
     Structure,
 )
 
-_CODE_SIZES = {"b": 1, "B": 1, "h": 2, "i": 4}
+_BYTES_BY_STRUCT_CODE = {"b": 1, "B": 1, "h": 2, "i": 4}
 
 
 def emit_reader(code: Code, message: MessageSchema, structure: Structure, flexible: bool) -> None:
@@ -156,7 +156,7 @@ class _Reader:
         if prefix_code:
             codes.append(prefix_code)
             names.append(target)
-            size += _CODE_SIZES[prefix_code]
+            size += _BYTES_BY_STRUCT_CODE[prefix_code]
         if not codes:
             return
         if codes == ["B"]:

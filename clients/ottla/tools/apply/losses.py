@@ -16,7 +16,7 @@ from ottla.core.configs.config_spec import split_list
 from ottla.core.text.units import setting_text
 from ottla.tools.apply.model import BrokerDefaults, Settings
 
-_RISKY_SWITCHES: Final = (
+_RISKY_SETTING_VALUES: Final = (
     (topic_configs.REMOTE_STORAGE_ENABLE, "false", "records that only the archive has are removed"),
     (topic_configs.BACKUP_ENABLE, "false", "the backup ends"),
     (topic_configs.DELETION_PROTECTION, "false", "the protection against deletion ends"),
@@ -71,7 +71,7 @@ def _loss_reasons(old: Settings, new: Settings) -> Iterator[str]:
             if int(new[name]) < int(old[name]):
                 yield f"compaction removes records sooner with a lower {name}"
     yield from (
-        reason for name, value, reason in _RISKY_SWITCHES if old[name] != new[name] == value
+        reason for name, value, reason in _RISKY_SETTING_VALUES if old[name] != new[name] == value
     )
 
 

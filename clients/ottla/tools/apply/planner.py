@@ -258,15 +258,15 @@ class _Planner:
         self._add_steps(
             *(steps.DeleteUser(name) for name in pruned if name in state.password_matches)
         )
-        self._add_steps(*(steps.AddRight(acl) for acl in added if _is_restriction(acl)))
+        self._add_steps(*(steps.AddRight(acl) for acl in added if _is_non_cluster_deny(acl)))
         for name, user in users.items():
             if joined := user.groups - state.users.get(name, User()).groups:
                 self._add_steps(steps.ChangeGroups(name, join=joined))
-        self._add_steps(*(steps.AddRight(acl) for acl in added if not _is_restriction(acl)))
+        self._add_steps(*(steps.AddRight(acl) for acl in added if not _is_non_cluster_deny(acl)))
         for name, user in state.users.items():
             if left_groups := user.groups - users[name].groups:
                 self._add_steps(steps.ChangeGroups(name, leave=left_groups))
-        self._add_steps(*map(steps.RemoveRight, sorted(removed, key=_is_restriction)))
+        self._add_steps(*map(steps.RemoveRight, sorted(removed, key=_is_non_cluster_deny)))
         for name in sorted(self._declaration.users, key=lambda name: name == state.own_user):
             self._plan_password(name, users[name])
 
@@ -328,7 +328,7 @@ class _Planner:
         self.plan.risks.append(Risk(consent, reason))
 
 
-def _is_restriction(acl: Acl) -> bool:
+def _is_non_cluster_deny(acl: Acl) -> bool:
     """Return whether an entry denies access to a resource other than the cluster.
 
     Such entries are added first and removed last, so that nobody gains a right in between.

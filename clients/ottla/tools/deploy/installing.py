@@ -84,7 +84,7 @@ def install(
         if brokers > cores:
             report(f"warning: {brokers} brokers need a core each, and this machine has {cores}.")
         drop_in = drop_in_text(preflight.SERVER_COMMAND, preflight.program_folders(), brokers)
-        start_checksum = _start_checksum(folder, drop_in)
+        start_checksum = _startup_inputs_checksum(folder, drop_in)
         is_running = service.invocation() is not None
         keeps_running = is_running and _STARTED.exists() and _STARTED.read_bytes() == start_checksum
         if is_running and not keeps_running and Check.OK_TO_STOP not in ignored:
@@ -173,7 +173,7 @@ def _run_preflight_checks(
         Check.HOST: lambda: preflight.host_fault(new.host),
         Check.AGE: lambda: preflight.age_fault(new, installed),
         Check.DISK: lambda: preflight.disk_fault(_used_folders(), data),
-        Check.EDITS: lambda: _edits_fault(new, installed),
+        Check.EDITS: lambda: _locally_edited_file_fault(new, installed),
         Check.ARCHIVE: lambda: None if archive is None else preflight.archive_fault(archive, data),
         Check.MEMORY: lambda: preflight.memory_fault(settings, new.brokers, _memory_bytes()),
         Check.PORTS: lambda: preflight.ports_fault(settings, installed_broker_count, new.brokers),
@@ -201,7 +201,7 @@ def _used_folders() -> list[Path]:
     return [*map(Path, _FOLDERS.read_text("utf-8").splitlines())] if _FOLDERS.exists() else []
 
 
-def _edits_fault(new: Manifest, installed: Manifest | None) -> str | None:
+def _locally_edited_file_fault(new: Manifest, installed: Manifest | None) -> str | None:
     """Return an error message if an installed file was edited on this machine, or else None."""
     for name, file in _install_paths(new.checksums).items():
         known = (new.checksums[name], installed.checksums.get(name) if installed else None)
@@ -213,7 +213,7 @@ def _edits_fault(new: Manifest, installed: Manifest | None) -> str | None:
     return None
 
 
-def _start_checksum(folder: MachineFolder, drop_in: str) -> bytes:
+def _startup_inputs_checksum(folder: MachineFolder, drop_in: str) -> bytes:
     """Return a checksum of all that a node reads only when it starts.
 
     If the checksum is unchanged, an installation needs no restart. The checksum omits the

@@ -27,7 +27,7 @@ from ottla.tools.deploy.machine_folder import Manifest
 from ottla.tools.deploy.plan import Settings, listener_addresses
 from ottla.tools.deploy.unit import MEMORY_PERCENT, USER, is_hidden
 
-_OWNER_FILES: Final = ("meta.properties", "voter.mark")
+_NODE_IDENTITY_FILES: Final = ("meta.properties", "voter.mark")
 """The files in which a broker and a controller store the cluster id and the node id of a data
 folder.
 """
@@ -35,7 +35,7 @@ SERVER_COMMAND = (sys.executable, "-I", "-m", "ottla_server")
 """The command that starts the server. The service runs as another user, so the command ignores this
 user's packages and variables.
 """
-_LINKS_MAX: Final = 40
+_SYMLINK_DEPTH_MAX: Final = 40
 _MIB: Final = 1 << 20
 _BROKER_BYTES_MIN: Final = 256 * _MIB
 _BROKER_FOLDER: Final = re.compile(r"node\.([0-9]+)")
@@ -98,7 +98,7 @@ def disk_fault(used: Iterable[Path], wanted: Iterable[Path]) -> str | None:
     configured = {path.resolve() for path in wanted}
     used = [*used]
     for folder in used:
-        has_data = any((folder / name).is_file() for name in _OWNER_FILES)
+        has_data = any((folder / name).is_file() for name in _NODE_IDENTITY_FILES)
         if folder.resolve() not in configured:
             if has_data and _broker_id_of_subfolder(folder, used) is None:  # see `replicas_fault`
                 return (
@@ -166,7 +166,7 @@ def ports_fault(settings: Settings, running: int, brokers: int) -> str | None:
 def data_fault(folders: Sequence[Path], manifest: Manifest) -> str | None:
     """Check that each data folder is empty or belongs to this node."""
     for folder in filter(Path.exists, folders):
-        owner_files = [folder / name for name in _OWNER_FILES if (folder / name).is_file()]
+        owner_files = [folder / name for name in _NODE_IDENTITY_FILES if (folder / name).is_file()]
         owner_id = _broker_id_of_subfolder(folder, folders) or manifest.node_id
         for owner_file in owner_files:
             fields = dict(
@@ -223,7 +223,7 @@ def program_folders() -> list[Path]:
     """Return the outermost folders that the server's Python reads, and the links to them."""
     named = [*map(Path, (sys.prefix, sys.base_prefix, *sys.path[1:]))]
     link = Path(sys.executable)
-    for _ in range(_LINKS_MAX):
+    for _ in range(_SYMLINK_DEPTH_MAX):
         named.append(link.parent)
         if not link.is_symlink():
             break

@@ -18,7 +18,7 @@ from typing import Final
 
 from ottla.core.addresses import Address
 from ottla.core.errors import OttlaError
-from ottla.core.machines import ID_STEP
+from ottla.core.machines import BROKER_ID_STEP
 from ottla.tools.deploy.plan import Settings, listener_addresses
 from ottla.tools.deploy.unit import UNIT
 from ottla.tools.local.plan import EVERYWHERE
@@ -30,7 +30,7 @@ CONNECT_SECONDS_MAX: Final = 2.0
 _POLL_SECONDS: Final = 0.5
 _BODY_BYTES_MAX: Final = 1 << 20
 _LOG_LINES_MAX: Final = 10_000
-_BROKER_ENDED: Final = re.compile(r"^error: broker \d+ ended with .*", re.MULTILINE)
+_BROKER_EXIT_LINE_PATTERN: Final = re.compile(r"^error: broker \d+ ended with .*", re.MULTILINE)
 """The last line of a failed service with several brokers."""
 
 
@@ -103,7 +103,7 @@ def wait_for(
     Raises OttlaError if the node ends meanwhile.
     """
     deadline, first_invocation, is_reported = time.monotonic() + seconds, invocation(), False
-    while reasons := _first_broker_reasons(route, settings, numbers):
+    while reasons := _first_health_failure_text(route, settings, numbers):
         if first_invocation is None or invocation() != first_invocation:
             raise _service_ended_error()
         if time.monotonic() >= deadline:
@@ -122,10 +122,10 @@ def health_address(settings: Settings, number: int) -> Address:
     return Address(host, port)
 
 
-def _first_broker_reasons(route: str, settings: Settings, numbers: Sequence[int]) -> str:
+def _first_health_failure_text(route: str, settings: Settings, numbers: Sequence[int]) -> str:
     for number in numbers:
         if reasons := _reasons(route, *health_address(settings, number)):
-            broker_id = settings["node.id"] + number * ID_STEP
+            broker_id = settings["node.id"] + number * BROKER_ID_STEP
             return f"broker {broker_id}: {reasons}" if len(numbers) > 1 else reasons
     return ""
 
@@ -162,8 +162,8 @@ def _service_ended_error() -> OttlaError:
     log = _journal_tail(10)
     # With several brokers, the output of the other brokers has pushed the cause out of the last
     # lines. Search the whole last run for error lines.
-    if _BROKER_ENDED.search(log):
-        last_run = "".join(_BROKER_ENDED.split(_journal_tail(_LOG_LINES_MAX))[-2:])
+    if _BROKER_EXIT_LINE_PATTERN.search(log):
+        last_run = "".join(_BROKER_EXIT_LINE_PATTERN.split(_journal_tail(_LOG_LINES_MAX))[-2:])
         causes = re.findall(r"^error: .*\n", last_run, re.MULTILINE)
         log = "".join(cause for cause in causes if cause not in log) + log
     state = "has ended"

@@ -47,7 +47,7 @@ KEPT_FILE: Final = "kept.json"
 LINE_BYTES_MAX: Final = 16 * 1024 * 1024
 SECONDS_MAX: Final = 60.0
 """How long a node may take to open its socket, and to respond."""
-_PARENT_BYTES_MAX: Final = 70
+_SOCKET_PARENT_PATH_BYTES_MAX: Final = 70
 """The longest path of the parent folder. It leaves space for the names of the folder and of a
 socket, since macOS allows 103 bytes in all.
 """
@@ -61,7 +61,7 @@ def socket_path(folder: Path, node_id: int) -> str:
 
 def folder_for_sockets() -> TemporaryFolder:
     """Create a private temporary folder with a short path."""
-    is_short = len(os.fsencode(tempfile.gettempdir())) <= _PARENT_BYTES_MAX
+    is_short = len(os.fsencode(tempfile.gettempdir())) <= _SOCKET_PARENT_PATH_BYTES_MAX
     return TemporaryFolder("ottla-control-", None if is_short else "/tmp")
 
 
@@ -121,7 +121,7 @@ class Control:
     def close(self) -> None:
         """Remove the folder and forget the kept commands. The nodes must have ended."""
         for node_id in list(self._resumers):
-            self._end_resumer(node_id)
+            self._kill_resume_watchdog(node_id)
         if self._temporary is not None:
             self._temporary.remove()
         self._folder, self._temporary, self._persistent_commands = None, None, {}
@@ -140,7 +140,7 @@ class Control:
     def pause(self, node_id: int) -> None:
         self._cluster().signal(node_id, signal.SIGSTOP)
         identity = self._paused[node_id] = self._identity(node_id)
-        self._end_resumer(node_id)
+        self._kill_resume_watchdog(node_id)
         if identity is not None:
             self._resumers[node_id] = _resume_when_this_process_dies(identity.pid)
 
@@ -148,7 +148,7 @@ class Control:
         """Let a node continue, and wait until it has applied the kept commands."""
         self._cluster().signal(node_id, signal.SIGCONT)
         self._paused.pop(node_id, None)
-        self._end_resumer(node_id)
+        self._kill_resume_watchdog(node_id)
         if self._persistent_commands:
             self._exchange([node_id], {})
 
@@ -156,13 +156,13 @@ class Control:
         """Return the nodes that were paused, and not resumed or started since. Thread-safe."""
         return {n for n, process in self._paused.copy().items() if self._started.get(n) == process}
 
-    def awake(self) -> list[int]:
+    def unpaused_nodes(self) -> list[int]:
         """Return the nodes that run and are not paused."""
         return [n for n in self._cluster().running() if self._paused.get(n) != self._identity(n)]
 
     def call(self, node_id: int, command: str, /, **arguments: Any) -> Any:
         """Run a command once in one node, and return its result."""
-        if node_id in self.awake():
+        if node_id in self.unpaused_nodes():
             results = self._exchange([node_id], {"command": command, "arguments": arguments})
             if results:
                 return results[node_id]
@@ -170,7 +170,7 @@ class Control:
 
     def call_all(self, command: str, /, **arguments: Any) -> dict[int, Any]:
         """Run a command once in all nodes that are awake, in parallel. Return their results."""
-        return self._exchange(self.awake(), {"command": command, "arguments": arguments})
+        return self._exchange(self.unpaused_nodes(), {"command": command, "arguments": arguments})
 
     def keep(self, command: str, /, **arguments: Any) -> None:
         """Send a command that stays in force in all nodes, and replace its earlier arguments.
@@ -179,7 +179,7 @@ class Control:
         when they start or resume. Such a node sees only the latest arguments, so the arguments must
         describe a complete state, not an increment.
         """
-        before, awake = self._persistent_commands, self.awake()
+        before, awake = self._persistent_commands, self.unpaused_nodes()
         self._write_persistent_commands({**before, command: arguments})
         try:
             self._exchange(awake, {})
@@ -189,7 +189,7 @@ class Control:
             )  # else every later command and start would fail too
             raise
 
-    def _end_resumer(self, node_id: int) -> None:
+    def _kill_resume_watchdog(self, node_id: int) -> None:
         if (resumer := self._resumers.pop(node_id, None)) is not None:
             with resumer:
                 resumer.kill()

@@ -17,7 +17,7 @@ from ottla.core.health.steps import Action, manual_step
 from ottla.core.health.unseen import Reason
 from ottla.tools.local.diagnosis.addresses import check_addresses, check_metadata_agreement
 from ottla.tools.local.diagnosis.facts import (
-    SOME_TOPICS,
+    HIDDEN_TOPICS_LABEL,
     AddressFacts,
     BrokerPlace,
     ClusterFacts,
@@ -37,7 +37,7 @@ from ottla.tools.local.findings import Finding, FindingKind
 
 __all__ = [
     "FREE_BYTES_LOW",
-    "SOME_TOPICS",
+    "HIDDEN_TOPICS_LABEL",
     "AddressFacts",
     "BrokerPlace",
     "ClusterFacts",
@@ -55,7 +55,7 @@ __all__ = [
 ]
 
 FREE_BYTES_LOW = 1 << 30
-_UNSEEN_STEPS = {
+_STEPS_BY_UNCHECKED_REASON = {
     Reason.RIGHTS: [
         manual_step(
             Action.CHANGE_CLIENTS,
@@ -143,4 +143,6 @@ def _unchecked_findings(facts: ClusterFacts) -> Iterator[Finding]:
         )
         if subjects:
             problem = f"{', '.join(subjects)} could not be checked, because {reason.value}"
-            yield Finding.with_steps(FindingKind.UNSEEN, problem, *_UNSEEN_STEPS[reason])
+            yield Finding.with_steps(
+                FindingKind.UNSEEN, problem, *_STEPS_BY_UNCHECKED_REASON[reason]
+            )

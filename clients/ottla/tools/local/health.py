@@ -59,7 +59,7 @@ from ottla.tools.local.archive import URL_SETTING
 from ottla.tools.local.checklist import UNCLEAN
 from ottla.tools.local.cluster import LocalCluster
 from ottla.tools.local.doctor import (
-    SOME_TOPICS,
+    HIDDEN_TOPICS_LABEL,
     AddressFacts,
     BrokerPlace,
     ClusterFacts,
@@ -418,7 +418,7 @@ def _responding_brokers(facts: ClusterFacts) -> dict[int, str]:
 
 
 @contextlib.contextmanager
-def _record_if_unseen(subject: str, unseen: list[UncheckedPart]) -> Iterator[None]:
+def _record_failure_as_unchecked(subject: str, unseen: list[UncheckedPart]) -> Iterator[None]:
     """If a request in the block fails, leave the block without an error, and append `subject` and
     the reason to `unseen`.
     """
@@ -436,7 +436,7 @@ def _with_fenced_brokers(
     Also add the problems of those that still run and report that they are isolated.
     """
     unseen, fenced = [*facts.unseen], {}
-    with _record_if_unseen("the fenced brokers", unseen):
+    with _record_failure_as_unchecked("the fenced brokers", unseen):
         brokers = _describe_with_fenced(admin).brokers
         fenced = {
             broker.broker_id: str(Address(broker.host, broker.port))
@@ -472,22 +472,22 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
     topics, moves, targets, settings, has_quotas = [], [], None, {}, None
     with contextlib.suppress(OttlaError):
         moves = admin.list_reassignments()  # a move can end between two requests
-    with _record_if_unseen("the partitions", unseen):
+    with _record_failure_as_unchecked("the partitions", unseen):
         topics = admin.list_topics(internal=True)
         if _has_hidden_topics(admin, {topic.name for topic in topics}, _responding_brokers(facts)):
-            unseen.append(UncheckedPart(SOME_TOPICS, Reason.RIGHTS))
-    with _record_if_unseen("the reassignments", unseen):
+            unseen.append(UncheckedPart(HIDDEN_TOPICS_LABEL, Reason.RIGHTS))
+    with _record_failure_as_unchecked("the reassignments", unseen):
         current = admin.list_reassignments()
         moves += current
         targets = {(move.topic, move.index): move.target for move in current}
-    with _record_if_unseen("the settings of topics", unseen):
+    with _record_failure_as_unchecked("the settings of topics", unseen):
         settings = topic_settings(
             admin, [topic.name for topic in topics], [MIN_ISR, UNCLEAN, *LISTS]
         )
         missing = {topic.name for topic in topics} - settings.keys()
         if missing and missing & {topic.name for topic in admin.list_topics(internal=True)}:
             # The missing topics still exist, so the user lacks a right.
-            unseen.append(UncheckedPart(SOME_TOPICS, Reason.RIGHTS))
+            unseen.append(UncheckedPart(HIDDEN_TOPICS_LABEL, Reason.RIGHTS))
     with contextlib.suppress(OttlaError):
         has_quotas = bool(admin.describe_quotas(QuotaEntity({})))
     with contextlib.suppress(OttlaError):  # Apache Kafka before 3.8 lacks the request.
@@ -499,7 +499,7 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
         topic_settings=settings,
         targets=targets,
         has_quotas=has_quotas,
-        unread=facts.unread if is_complete else [*facts.unread, SOME_TOPICS],
+        unread=facts.unread if is_complete else [*facts.unread, HIDDEN_TOPICS_LABEL],
         unseen=unseen,
     )
 
@@ -533,7 +533,7 @@ def _with_brokers(facts: ClusterFacts, security: Security | None) -> ClusterFact
         if broker_id in facts.fenced_brokers:
             continue  # A fenced broker is a finding already, and a client sends no request to it.
         with (
-            _record_if_unseen(f"the settings of broker {broker_id}", unseen),
+            _record_failure_as_unchecked(f"the settings of broker {broker_id}", unseen),
             Admin(address, timeout_seconds=DIAL_SECONDS_MAX, security=security) as admin,
         ):
             entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)))

@@ -34,7 +34,7 @@ HTTP_PORT_DISTANCE = 1_000
 """Each `*_PORT_DISTANCE` is added to a node's client port to derive another of its ports."""
 EPHEMERAL_PORT_MIN = 32_768
 """The first port that Linux assigns to outgoing connections. macOS begins higher."""
-_PORT_CYCLE = 25_000
+_EPHEMERAL_PORT_SHIFT = 25_000
 """A derived port that would fall into the ephemeral range is lowered by this amount until it is
 below that range.
 
@@ -257,7 +257,7 @@ def plan_ports(brokers: int, first_port: int) -> tuple[NodePlan, ...]:
 def _below_ephemeral(first_port: int) -> int:
     """Wrap a port to below the ephemeral range, with room to grow to `BROKERS_MAX` brokers."""
     while first_port + BROKERS_MAX > EPHEMERAL_PORT_MIN:
-        first_port -= _PORT_CYCLE
+        first_port -= _EPHEMERAL_PORT_SHIFT
     return first_port
 
 

@@ -39,7 +39,7 @@ _NO_RESPONSE = "it does not answer"
 def why_not_ready(http_address: str, timeout_seconds: float = ANSWER_SECONDS_MAX) -> list[str]:
     """Return the reasons that the node reports, as short sentences, or none if it is ready."""
     try:
-        status, body = _get_ready(http_address, timeout_seconds)
+        status, body = _request_readiness(http_address, timeout_seconds)
     except (OSError, http.client.HTTPException):
         return [_NO_RESPONSE]
     if status == http.client.OK:
@@ -54,7 +54,7 @@ def why_not_ready(http_address: str, timeout_seconds: float = ANSWER_SECONDS_MAX
 def problems_at(http_address: str, node: str) -> list[ReportedProblem] | None:
     """Return the problems that a node reports on its HTTP port, or None if no node responds."""
     try:
-        _, body = _get_ready(http_address, ANSWER_SECONDS_MAX)
+        _, body = _request_readiness(http_address, ANSWER_SECONDS_MAX)
         listed = json.loads(body).get("problems", ())
         return [ReportedProblem.from_json(node, fields) for fields in listed]
     except (OSError, http.client.HTTPException, ValueError, KeyError, TypeError, AttributeError):
@@ -97,7 +97,7 @@ def report_of_node(
         return Reason.NO_RESPONSE
 
 
-def _get_ready(http_address: str, timeout_seconds: float) -> tuple[int, bytes]:
+def _request_readiness(http_address: str, timeout_seconds: float) -> tuple[int, bytes]:
     host, _, port = http_address.rpartition(":")
     connection = http.client.HTTPConnection(host.strip("[]"), int(port), timeout=timeout_seconds)
     try:

@@ -45,7 +45,7 @@ NUMBER_HEADERS: Final = frozenset(
 _BYTE_ORDER_MARK: Final = b"\xef\xbb\xbf"
 _SNIFFED_BYTES: Final = 2_048
 _SEARCH_CAN_MISS_NOTE: Final = "so a search can miss Avro and Protobuf records"
-_REFRESH_BURST: Final = 10
+_SCHEMA_REFRESH_BURST_MAX: Final = 10
 """How many unknown schema ids may each trigger a refresh without a pause.
 
 After that, there is at most one refresh per second.
@@ -137,7 +137,7 @@ class Decoder:
         # found new schemas causes no pause.
         is_useful = self._schemas.changes != changes and not self._is_incomplete
         pause = 0.0 if is_useful else max(1.0, 10 * (time.monotonic() - began))
-        earliest = began - _REFRESH_BURST
+        earliest = began - _SCHEMA_REFRESH_BURST_MAX
         self._next_refresh = max(self._next_refresh or earliest, earliest) + pause
 
     def key(self, record: ConsumerRecord) -> Shown:

@@ -22,7 +22,7 @@ NOT_JSON: Final = object()
 _TOKEN: Final = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[][{},:]|[^][{},:"\s]+', re.S)
 _ESCAPE: Final = re.compile(r"\\(?:ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2}|u[0-9a-f]{4}|.)", re.I)
 _INVISIBLE: Final = ("Cc", "Cf", "Cs", "Zl", "Zp")
-_JOINERS: Final = "\u200c\u200d"  # parts of words in Persian, and of emojis
+_ZERO_WIDTH_JOINERS: Final = "\u200c\u200d"  # parts of words in Persian, and of emojis
 
 
 def _reject_constant(name: str) -> None:
@@ -30,7 +30,7 @@ def _reject_constant(name: str) -> None:
 
 
 _PARSER: Final = json.JSONDecoder(parse_float=Decimal)
-_CHECKER: Final = json.JSONDecoder(
+_SYNTAX_ONLY_DECODER: Final = json.JSONDecoder(
     parse_float=len, parse_int=len, parse_constant=_reject_constant, object_pairs_hook=len
 )
 
@@ -50,7 +50,7 @@ def parse(data: bytes | str) -> Any:
 def is_json(data: bytes) -> bool:
     """Return whether `data` can be put into a JSON document as it is."""
     try:
-        _CHECKER.decode(data.decode())
+        _SYNTAX_ONLY_DECODER.decode(data.decode())
     except (ValueError, RecursionError):
         return False
     return True
@@ -98,6 +98,6 @@ def _readable_escape(escape: str) -> str:
     character = _decode_escape(escape)
     if character in ('"', "\\"):
         return "\\" + character
-    if unicodedata.category(character[0]) in _INVISIBLE and character not in _JOINERS:
+    if unicodedata.category(character[0]) in _INVISIBLE and character not in _ZERO_WIDTH_JOINERS:
         return escape
     return character

@@ -27,11 +27,11 @@ TERMS_MAX: Final = 100
 """The most conditions, negations and pairs of parentheses in one filter, inclusive."""
 
 _WORD_END: Final = r"""(?u:(?![^\s()"']))"""
-_NO_KEYWORD: Final = rf"(?!(?:and|or){_WORD_END})"
-_PLAIN: Final = r"""(?u:[^\s()<>=!~&|,"'“”„\u2018])"""
-_PATH: Final = rf"{_NO_KEYWORD}(?>{QUOTED_NAME}|{_PLAIN})++"
-_VALUE: Final = rf""""(?:[^"\\]|\\.)*+"|'[^']*'|{_NO_KEYWORD}{_PLAIN}++"""
-_SIGN: Final = rf"[=!<>]=|[=<>]|contains{_WORD_END}"
+_NOT_KEYWORD_LOOKAHEAD: Final = rf"(?!(?:and|or){_WORD_END})"
+_UNQUOTED_CHARACTER: Final = r"""(?u:[^\s()<>=!~&|,"'“”„\u2018])"""
+_PATH: Final = rf"{_NOT_KEYWORD_LOOKAHEAD}(?>{QUOTED_NAME}|{_UNQUOTED_CHARACTER})++"
+_VALUE: Final = rf""""(?:[^"\\]|\\.)*+"|'[^']*'|{_NOT_KEYWORD_LOOKAHEAD}{_UNQUOTED_CHARACTER}++"""
+_COMPARISON_OPERATOR: Final = rf"[=!<>]=|[=<>]|contains{_WORD_END}"
 _WHERE: Final = re.compile(rf"((?>{QUOTED_NAME}|[^=<>])*+)(?:(?<![!~])==?\s*(.*))?", re.S)
 
 
@@ -98,7 +98,7 @@ class _Parser:
         return Field(parse_path(path), self._parse_comparison())
 
     def _parse_comparison(self) -> Comparison:
-        sign = self._accept(_SIGN).casefold().replace("==", "=")
+        sign = self._accept(_COMPARISON_OPERATOR).casefold().replace("==", "=")
         return self._parse_compared_value(sign) if sign else Comparison()
 
     def _parse_compared_value(self, sign: str) -> Comparison:

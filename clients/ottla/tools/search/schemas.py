@@ -29,7 +29,7 @@ READ_SECONDS: Final = 3.0
 this one stopped.
 """
 
-_Texts = tuple[tuple[str, str], ...]
+_ReferencedSchemaTexts = tuple[tuple[str, str], ...]
 Decode = Callable[[bytes], str]
 """A function that turns a payload into JSON text, or raises FormatError."""
 
@@ -74,13 +74,13 @@ class Schemas:
 
         A registry would ignore them, but they can still be used to decode records.
         """
-        self._compiled: dict[tuple[str, str, _Texts], Decode | FormatError] = {}
+        self._compiled: dict[tuple[str, str, _ReferencedSchemaTexts], Decode | FormatError] = {}
         """The compiled schemas, keyed by kind, text and referenced texts.
 
         The version is not used as the key, because the same version number can later refer to
         another schema.
         """
-        self._referenced: dict[Content, _Texts] = {}
+        self._referenced: dict[Content, _ReferencedSchemaTexts] = {}
         """The texts that each schema refers to. The cache is valid until the next change."""
 
     @property
@@ -112,7 +112,7 @@ class Schemas:
                 self._reset(log_id)
             for offset, key, value in records:
                 if offset >= self.place[1]:
-                    self._note(value, key, offset)
+                    self._apply_record(value, key, offset)
             self.place = (log_id, max(next_offset, self.place[1]))
 
     def refresh(self, cluster: Cluster) -> bool:
@@ -207,7 +207,7 @@ class Schemas:
                 break
         return not self.is_full
 
-    def _note(self, value: bytes | None, key: bytes | None = None, offset: int = 0) -> None:
+    def _apply_record(self, value: bytes | None, key: bytes | None = None, offset: int = 0) -> None:
         """Apply one record of the registry's topic, unless the cache is full."""
         if self.is_full:
             return

@@ -131,7 +131,10 @@ def _own_voter(
     """
     listeners = convert_listeners(ConversionDraft(dict(properties)), None)
     inter_broker = listeners.inter_broker
-    needs_tls = listeners.protects_nodes or properties.get("allow.plaintext", "").lower() == "false"
+    needs_tls = (
+        listeners.needs_inter_node_security
+        or properties.get("allow.plaintext", "").lower() == "false"
+    )
     lacks_tls = needs_tls and "internal.ssl.certificate.location" not in properties
     if inter_broker is None or lacks_tls or is_loopback(inter_broker.address.host):
         return None

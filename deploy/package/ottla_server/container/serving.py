@@ -36,7 +36,7 @@ async def announce_and_create_topics(parts: NodeParts, topics: Sequence[NewTopic
         services = running.broker.services
         services.topic_creation.declared = {topic.name: topic for topic in topics}
 
-    parts.on_broker = declare
+    parts.on_broker_running = declare
     while not parts.has_joined_cluster():  # noqa: ASYNC110  (readiness has no event)
         await asyncio.sleep(0.05)
     if services is None:  # the node is only a controller

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from broker.api.lasting_refusals import ERROR_GAP_MS_MAX, LastingRefusals, coordinator_key
+from broker.api.lasting_refusals import REFUSAL_ENDS_AFTER_MS, LastingRefusals, coordinator_key
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey, api_spec
@@ -42,7 +42,7 @@ def test_a_refusal_is_a_warning_after_a_minute_and_ends_by_itself(by_id):
     (problem,) = broker.refuse(*refusal, seconds=2)
     assert problem.is_warning
     assert "(orders-0), and has refused Produce requests there with NOT_ENOUGH_" in problem.cause
-    broker.clock.advance(ERROR_GAP_MS_MAX + 1)
+    broker.clock.advance(REFUSAL_ENDS_AFTER_MS + 1)
     assert [*broker.refusals.problems()] == []
 
 

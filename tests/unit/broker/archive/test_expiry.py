@@ -43,7 +43,9 @@ def test_older_points_are_thinned_out_except_named_ones_and_the_last_with_a_topi
     assert len(points.kept) < 85
     for older, newer in pairwise(points.manifest.points):
         age_ms = points.wall_ms - older.timestamp_ms
-        step_ms = next((step for age, step in expiry.THINNING if age_ms > age), points.step_ms)
+        step_ms = next(
+            (step for age, step in expiry.THINNING_RULES if age_ms > age), points.step_ms
+        )
         assert newer.timestamp_ms - older.timestamp_ms <= step_ms
 
 

@@ -15,7 +15,7 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import read_header
 from storage.archive import packing
 from storage.archive.manifests import extents_of, read_location
-from storage.archive.packing import ExtentScanner, Packer, extent_below, move_to_pages
+from storage.archive.packing import ExtentScanner, Packer, extent_truncated_at, move_to_pages
 from storage.config import LogConfig
 from storage.generated.archive_pb2 import Extent, Partition
 from tests.support.archive.memory_store import MemoryStore
@@ -144,7 +144,9 @@ def test_after_an_unclean_election_the_archive_continues_with_the_new_log(seed: 
                 await model.upload()
         offset = [*model.batches][55]
         tail = [Extent.FromString(one.SerializeToString()) for one in model.partition.extents[2:]]
-        rest = extent_below(tail[0], await read_location(model.store, tail[0].location), offset)
+        rest = extent_truncated_at(
+            tail[0], await read_location(model.store, tail[0].location), offset
+        )
         planning.truncate(model.partition, tail, offset, rest)
         model.batches = {base: data for base, data in model.batches.items() if base < offset}
         spanning = {a[0]: a[1] for a in model.aborted if a[1] < offset <= a[2]}

@@ -386,7 +386,7 @@ async def test_a_log_with_a_lost_start_does_not_replace_a_compacted_archive() ->
         partition.append(keyed((b"%d" % number, b"v")), acks=1)
     await broker.upload(partition)
     lose_start(partition.usable_log, 4)
-    position = LeaderOffsets(1, 0, 4, 6, size=0, unproven_count=4)
+    position = LeaderOffsets(1, 0, 4, 6, size=0, unexplained_missing_offset_count=4)
     wanted = next_range(broker.archived(), position, compacts=True, timestamp_ms=2 * DAY_MS)
     assert wanted is None or not wanted.is_whole
     whole = pb.Range(topic_id=TOPIC_ID, to_offset=6, archived_offset=6, is_whole=True)

@@ -9,7 +9,7 @@ from broker.archive.restore import reservations
 from broker.archive.restore.empty_topics import remove_empty
 from broker.archive.restore.reservations import (
     RESERVE_AFTER_JOIN_MS,
-    RESERVE_ALL_MS_MAX,
+    RESERVE_ALL_AFTER_START_MS,
     Reservations,
 )
 from broker.control.producer_ranges import estimate_issued_id_bound
@@ -61,7 +61,7 @@ async def test_names_and_producer_ids_are_reserved_until_the_cluster_has_a_backu
     (next_producer_id,) = new.changes
     assert next_producer_id >= estimate_issued_id_bound(5)
     assert not [*new.reserved.problems()]
-    new.clock.advance(10 * RESERVE_ALL_MS_MAX)
+    new.clock.advance(10 * RESERVE_ALL_AFTER_START_MS)
     assert await new.reserved.names_among(NAMES) == {"orders"}
     assert "orders" in str(*new.reserved.problems())
     new.state.replay(ArchiveHead(1, "key"))
@@ -79,7 +79,7 @@ async def test_before_the_first_look_everything_waits_for_a_bounded_time(monkeyp
     with pytest.raises(ProtocolError) as caught:
         await new.reserved.check_producer_ids()
     assert caught.value.retriable
-    new.clock.advance(RESERVE_ALL_MS_MAX)
+    new.clock.advance(RESERVE_ALL_AFTER_START_MS)
     assert not await new.reserved.names_among(NAMES)
     await new.reserved.check_producer_ids()
 

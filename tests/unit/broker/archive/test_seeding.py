@@ -28,7 +28,7 @@ from ottla.record.batch import patch_offset_and_epoch, read_header
 from ottla.record.build import build_batch
 from ottla.record.control import end_transaction_batch
 from storage.archive import layout
-from storage.archive.seeding import Seed
+from storage.archive.seeding import SeededLogBuilder
 from storage.checkpoints import cache as checkpoints
 from storage.config import LogConfig
 from storage.errors import NoFolder
@@ -333,7 +333,7 @@ def test_after_a_power_cut_at_any_step_the_log_is_whole_or_is_built_again() -> N
         broker.vfs.crash_after(steps)
         is_installed = False
         with contextlib.suppress(SimulatedCrash):
-            seed = Seed(broker.logs, broker.clock, "t", 0, TOPIC_ID)
+            seed = SeededLogBuilder(broker.logs, broker.clock, "t", 0, TOPIC_ID)
             seed.begin(CONFIG, 1, 0)
             for key, data in broker.store.objects.items():
                 seed.append(key, data)

@@ -248,7 +248,7 @@ async def test_the_consent_at_one_of_two_survivors_allows_reads_and_no_writes():
         assert confirmation.is_refusing
         assert confirmation.current_verdict.waits_for_silent_replica(broker.state)
         confirmation.declare_silent_brokers_dead()
-        assert (confirmation.is_refusing, [*confirmation.serving_reasons()]) == (False, [])
+        assert (confirmation.is_refusing, [*confirmation.not_serving_reasons()]) == (False, [])
         assert (await broker.served())[0] == ALL
         assert (await broker.served(is_read=False))[0] == {"single"}
 

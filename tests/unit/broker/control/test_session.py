@@ -17,7 +17,7 @@ from controller.image import MetadataImage
 from controller.metadata.codec import record_message
 from controller.metadata.state import ProducerIdsAllocated
 from controller.state_machine import Applied
-from controller.timeouts import UsualDelay
+from controller.timeouts import PeerDelayEstimator
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from storage.process.slicing import run_all_steps
@@ -91,7 +91,7 @@ class Harness:
         controller = FakeController()
         stub = control_pb2_grpc.ControlStub(controller)  # type: ignore[call-overload]
         self.ready = False
-        self.delay = UsualDelay()
+        self.delay = PeerDelayEstimator()
         self.searching = asyncio.Event()
         self.replaced = asyncio.Event()
         self.session = ControlSession(

@@ -5,25 +5,31 @@ integration/web/test_isolated_broker.py checks the routes that the node serves i
 
 import pytest
 
-from broker.http.needs import NEEDS_CONFIRMATION, needs_confirmation, section_of
-from broker.http.routes import CONSOLE, OPENAPI, REGISTRY_ID, REGISTRY_VERSION
+from broker.http.needs import NEEDS_CONFIRMATION, needs_confirmation, path_section
+from broker.http.routes import CONSOLE_PATH, OPENAPI_PATH, REGISTRY_ID_PATH, REGISTRY_VERSION_PATH
 from broker.http.site.messages import SIGN_ON_CALLBACK_PATH
 from broker.web.api.app import OPERATIONS
 from broker.web.console.app import PAGES
 from broker.web.registry.app import ROUTES
 
 WITH_DATA = [
-    *(CONSOLE + page.path for page in PAGES),
-    *(CONSOLE + path for path in ("/login", SIGN_ON_CALLBACK_PATH)),
+    *(CONSOLE_PATH + page.path for page in PAGES),
+    *(CONSOLE_PATH + path for path in ("/login", SIGN_ON_CALLBACK_PATH)),
     *(operation.path for operation in OPERATIONS),
     *ROUTES,
-    *("/", REGISTRY_ID, REGISTRY_VERSION),
+    *("/", REGISTRY_ID_PATH, REGISTRY_VERSION_PATH),
 ]
-WITHOUT_DATA = ["/health/live", "/metrics", OPENAPI, "/console/static/a.css", "/console/logout"]
+WITHOUT_DATA = [
+    "/health/live",
+    "/metrics",
+    OPENAPI_PATH,
+    "/console/static/a.css",
+    "/console/logout",
+]
 
 
 def test_the_table_names_the_section_of_every_route_and_no_other():
-    assert {*map(section_of, WITH_DATA + WITHOUT_DATA)} == NEEDS_CONFIRMATION.keys()
+    assert {*map(path_section, WITH_DATA + WITHOUT_DATA)} == NEEDS_CONFIRMATION.keys()
 
 
 def test_exactly_the_routes_that_read_the_metadata_need_a_confirmation():

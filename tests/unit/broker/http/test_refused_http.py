@@ -34,4 +34,4 @@ async def test_the_registry_needs_only_its_topic_and_the_probe_fails_if_nothing_
         await asyncio.sleep(PATIENCE_SECONDS + 2)
         assert not await gateway.is_current()
         assert await gateway.is_current(for_registry=True) == is_served
-        assert (not [*gateway.serving_reasons()]) == is_served
+        assert (not [*gateway.not_serving_reasons()]) == is_served

@@ -10,7 +10,7 @@ from broker.mirror.copying.batches import (
     renumber_producer_id,
 )
 from broker.mirror.copying.comparison import Comparison, compare
-from broker.mirror.copying.lag import FIRST_PASS_MS, Lag
+from broker.mirror.copying.lag import INITIAL_COPY_GRACE_MS, Lag
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, iter_headers, read_header
 from ottla.record.build import build_batch, empty_batch, pack_batch
@@ -153,13 +153,13 @@ def test_the_lag_of_a_copy_that_never_catches_up_is_close_and_never_too_low():
     lag = Lag(0)
     for now_ms in range(3_000):
         lag.note(position=now_ms - 500, source_end=now_ms, now_ms=now_ms)
-        assert now_ms < 500 or 500 <= now_ms - lag.complete_ms < 600
+        assert now_ms < 500 or 500 <= now_ms - lag.last_caught_up_ms < 600
 
 
 def test_a_new_copy_has_time_for_its_first_pass_only():
     lag = Lag(0)
     lag.begin_first_pass(0)
-    assert not lag.may_miss_deletions(0, FIRST_PASS_MS)
-    assert lag.may_miss_deletions(0, FIRST_PASS_MS + 1)
+    assert not lag.may_miss_deletions(0, INITIAL_COPY_GRACE_MS)
+    assert lag.may_miss_deletions(0, INITIAL_COPY_GRACE_MS + 1)
     lag.note(position=1, source_end=1, now_ms=10)
     assert lag.may_miss_deletions(100, 111)

@@ -9,7 +9,11 @@ import pytest
 
 from broker.mirror.copying.batches import renumber_producer_id
 from broker.mirror.copying.fetcher import BACKLOG_PARTITIONS_MAX, RESPONSE_BYTES_MAX, WAIT_MS_MAX
-from broker.mirror.copying.partition_copy import PARTITION_BYTES, POLL_MS_MAX, UNCOMMITTED_BYTES_MAX
+from broker.mirror.copying.partition_copy import (
+    PARTITION_FETCH_BYTES_MAX,
+    POLL_MS_MAX,
+    UNCOMMITTED_BYTES_MAX,
+)
 from controller.metadata.mirror_state import MirrorState
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch, empty_batch
@@ -425,7 +429,7 @@ async def test_a_follower_that_does_not_acknowledge_delays_only_its_partition():
         await target.wait(1)
         other.write()
         await target.wait(1)
-        assert 0 < target.report().copied_bytes <= UNCOMMITTED_BYTES_MAX + PARTITION_BYTES
+        assert 0 < target.report().copied_bytes <= UNCOMMITTED_BYTES_MAX + PARTITION_FETCH_BYTES_MAX
         target.assert_equal(1)
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from broker.mirror.differences import Differences
 from broker.mirror.syncing import rights_plan as rights
-from broker.mirror.syncing.link_notes import notes_for_marks
+from broker.mirror.syncing.link_notes import notes_for_digests
 from broker.mirror.syncing.scope import LinkScope
 from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
 from ottla.core.errors import ProtocolError
@@ -34,7 +34,7 @@ class Mirror:
 
     def promote_a1(self):
         self.scope = LinkScope(
-            mirrored=["a2", "b"], others=["a1"], served=["a1"], has_promoted=True
+            mirrored=["a2", "b"], others=["a1"], served=["a1"], has_promoted_topics=True
         )
 
 
@@ -183,7 +183,7 @@ def test_a_reversal_keeps_split_patterns_but_allows_no_more_than_the_promoted_cl
         west -= {*chance.sample(sorted(west, key=str), min(len(west), chance.randrange(2)))}
         west |= entries(f"allow {chance.choice(['ann', 'bob'])} write topic a3")
         link = replace(
-            standby.link, notes=notes_for_marks("rights", declined=(), kept=plan.declined)
+            standby.link, notes=notes_for_digests("rights", declined=(), kept=plan.declined)
         )
         scope = LinkScope(mirrored=["a1", "a2", "a3", "b"], adopted=["a1", "a2", "b"])
         plan, acls = rights.plan_rights(link, west, entries(*east), scope, found), entries(*east)

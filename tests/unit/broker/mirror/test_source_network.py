@@ -10,7 +10,7 @@ import pytest
 from broker.mirror import source_network
 from broker.mirror.source import Source
 from broker.mirror.source_network import (
-    QUEUED_MS_MAX,
+    BUSY_NETWORK_WAIT_MS_MAX,
     ReadOnlyNetwork,
     Sockets,
     slow_response_bytes,
@@ -139,7 +139,9 @@ def test_the_size_of_responses_follows_the_line(line):
     assert slow_response_bytes("link") == before > 0
 
 
-@pytest.mark.parametrize(("busy_link", "waited_ms"), [("link", QUEUED_MS_MAX), ("other", 10_000)])
+@pytest.mark.parametrize(
+    ("busy_link", "waited_ms"), [("link", BUSY_NETWORK_WAIT_MS_MAX), ("other", 10_000)]
+)
 def test_a_call_waits_longer_behind_a_slow_response_of_its_link(line, busy_link, waited_ms):
     line.on_silence = lambda: line.deliver(Sockets(busy_link), 10 * MEGABIT)
     with pytest.raises(TimeoutError):

@@ -93,7 +93,7 @@ def test_a_link_without_topics_has_not_caught_up():
 def test_a_status_names_nothing_that_its_user_may_not_see(part):
     whole = LinkStatus(link=LINK, problems=("secret fails",), notes=("secret",), **part)
     assert status.visible_status(AdminCall(None), whole) == whole
-    call = AdminCall(None, may_see="secret".__ne__, may_see_group="secret".__ne__)
+    call = AdminCall(None, may_see_topic="secret".__ne__, may_see_group="secret".__ne__)
     assert "secret" not in repr(status.visible_status(call, whole))
     assert status.visible_status(call, whole).has_failed
 

@@ -7,7 +7,7 @@ import pytest
 from prometheus_client import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
-from broker.api.network.client_times import CLIENTS_MAX, ClientTimes
+from broker.api.network.client_times import CLIENTS_MAX, LoopTimeByClient
 from broker.http.metrics.families import Registry
 from broker.http.metrics.load import load_families
 from broker.node.load import REPORTED_CLIENTS_MAX, CpuReader, CpuSample, LoadWatch
@@ -30,7 +30,7 @@ def watch_of(times, *readings):
 
 
 def test_the_time_of_open_and_closed_sessions_counts_once():
-    times, closed, still_open = ClientTimes(), session("consumer"), session(None)
+    times, closed, still_open = LoopTimeByClient(), session("consumer"), session(None)
     closed.used_ns, still_open.used_ns = 7, 3
     times.open_sessions = lambda: [still_open]
     times.collect(closed)
@@ -39,7 +39,7 @@ def test_the_time_of_open_and_closed_sessions_counts_once():
 
 
 def test_a_flood_of_long_ids_is_bounded_and_hides_no_busy_client():
-    times = ClientTimes()
+    times = LoopTimeByClient()
     for number in range(4 * CLIENTS_MAX):
         times.add(session(f"{number}{'😀' * 999}", "😀" * 999), 1)
         if number == 2 * CLIENTS_MAX:
@@ -52,7 +52,7 @@ def test_a_flood_of_long_ids_is_bounded_and_hides_no_busy_client():
 
 
 def test_a_burst_is_averaged_over_a_minute_and_then_forgotten():
-    times, now = ClientTimes(), 0
+    times, now = LoopTimeByClient(), 0
     watch = LoadWatch(lambda: CpuSample(now, running=min(now, 6)), times)
     times.add(session("burst"), 6)
     reports = []
@@ -72,7 +72,7 @@ def test_a_burst_is_averaged_over_a_minute_and_then_forgotten():
     ],
 )
 def test_utilization_includes_waits_and_the_quota_and_never_exceeds_one(first, last, utilization):
-    assert watch_of(ClientTimes(), first, last).report().utilization == utilization
+    assert watch_of(LoopTimeByClient(), first, last).report().utilization == utilization
 
 
 @pytest.mark.parametrize(("version", "unlimited"), [(1, "-1"), (2, "max")])

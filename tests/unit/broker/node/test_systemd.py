@@ -6,14 +6,19 @@ import sys
 
 import pytest
 
-from broker.node.systemd import READY, START_SECONDS_MAX, ServiceState, service_manager_notifier
+from broker.node.systemd import (
+    READY,
+    START_SECONDS_MAX,
+    ServiceManagerReporter,
+    service_manager_notifier,
+)
 
 
 class Manager:
     def __init__(self) -> None:
         self.lines: list[str] = []
         self.is_full = False
-        self.state = ServiceState(self._receive, 0.0)
+        self.state = ServiceManagerReporter(self._receive, 0.0)
 
     def _receive(self, lines: str) -> bool:
         self.lines += [] if self.is_full else lines.splitlines()

@@ -3,7 +3,7 @@ from collections import Counter
 
 import pytest
 
-from broker.ports.fair_share import TOLERATED_SURPLUS, FairShareBudget, ItemsByOwner, owner_of
+from broker.ports.fair_share import EVICTION_MARGIN_ITEMS, FairShareBudget, ItemsByOwner, owner_of
 
 
 def test_a_client_without_a_login_counts_for_its_address():
@@ -24,7 +24,7 @@ def test_the_oldest_item_of_the_largest_owner_yields_after_any_history():
         counts, largest = Counter(model.values()), [*holders.items_of_largest_owner()]
         assert (len(holders), len(largest)) == (len(model), max(counts.values(), default=0))
         assert largest == [one for one in model if model[one] == model[largest[0]]]
-        has_share = len(largest) <= counts[owner] + TOLERATED_SURPLUS
+        has_share = len(largest) <= counts[owner] + EVICTION_MARGIN_ITEMS
         assert holders.displaced_by(owner) == (None if has_share else largest[0])
 
 

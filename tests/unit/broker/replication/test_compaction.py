@@ -111,7 +111,9 @@ def test_a_slow_copy_holds_overdue_tombstones_back_and_survives_a_restart():
 def test_a_copy_that_a_removal_overtakes_begins_again(is_connected, monkeypatch):
     replicas = with_unfinished_copy()
     if is_connected:  # as if the pass had begun before the copy
-        monkeypatch.setattr(type(replicas.leader.compaction), "_overdue_offset", lambda *_: 99)
+        monkeypatch.setattr(
+            type(replicas.leader.compaction), "_removable_offset_after_timeout", lambda *_: 99
+        )
     else:
         replicas.disconnect(3)
     replicas.write(b"k0", None)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from broker.replication.leader.send_queue import LARGE_FRAME_LIMIT_MS
+from broker.replication.leader.send_queue import LARGE_FRAME_LIMIT_DURATION_MS
 from tests.support.broker.partitions import fill
 from tests.unit.broker.replication.replicating_brokers import Brokers
 
@@ -34,7 +34,7 @@ def test_a_small_frame_goes_first_and_finds_little_ahead_of_it() -> None:
 
 def test_large_frames_get_the_whole_credit_when_they_are_alone() -> None:
     brokers = after_a_round_trip(0)
-    brokers.wait(LARGE_FRAME_LIMIT_MS)
+    brokers.wait(LARGE_FRAME_LIMIT_DURATION_MS)
     fill(brokers.leader, *[LARGE] * 10)
     assert sum(sizes_until_no_credit(brokers)) > 2_000_000
 

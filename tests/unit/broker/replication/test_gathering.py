@@ -7,7 +7,7 @@ import pytest
 from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.leader.send_queue import (
     LATE_ACK_BYTES_MIN,
-    LATE_ACK_MS,
+    LATE_ACK_THRESHOLD_MS,
     LINGER_BYTES,
     LINGER_MS_MAX,
     UNAWAITED_LINGER_BYTES,
@@ -89,10 +89,10 @@ def test_much_goes_whatever_is_on_its_way(acks, size) -> None:
 @pytest.mark.parametrize(
     ("size", "late_ms", "acks", "waits"),
     [
-        (LATE_ACK_BYTES_MIN, LATE_ACK_MS, 1, True),
-        (LATE_ACK_BYTES_MIN, LATE_ACK_MS, -1, False),
-        (LATE_ACK_BYTES_MIN, LATE_ACK_MS - 1, 1, False),
-        (100, LATE_ACK_MS, 1, False),
+        (LATE_ACK_BYTES_MIN, LATE_ACK_THRESHOLD_MS, 1, True),
+        (LATE_ACK_BYTES_MIN, LATE_ACK_THRESHOLD_MS, -1, False),
+        (LATE_ACK_BYTES_MIN, LATE_ACK_THRESHOLD_MS - 1, 1, False),
+        (100, LATE_ACK_THRESHOLD_MS, 1, False),
     ],
 )
 def test_after_a_late_frame_only_bulk_data_without_a_waiting_producer_gathers(

@@ -112,7 +112,7 @@ def test_a_log_that_is_not_sound_moves_only_after_it_is_compared() -> None:
     broker.request()
     asyncio.run(broker.moves._maybe_move(*broker.manager.moving.pending.all()))
     assert broker.where() == ONE
-    broker.log.facts.note_compared()
+    broker.log.facts.note_log_matches_leader()
     broker.move()
     assert broker.where() == TWO
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from broker.replication.leader.copied_batches import begin_at
+from broker.replication.leader.copied_batches import start_log_at
 from broker.replication.leader.record_deletion import delete_before
 from broker.replication.state.progress import PartitionView
-from broker.replication.stream.truncation import SET_ASIDE, Diverging, decide_truncation
+from broker.replication.stream.truncation import SET_ASIDE_LOG_EPOCH, Diverging, decide_truncation
 from ottla.core.errors import ProtocolError
 from storage.manifest.trust import LogTrust
 from tests.support.archive.tiered_broker import TieredBroker, write
@@ -72,7 +72,7 @@ def test_a_follower_sets_its_log_aside_instead_of_a_reset_over_lost_records(high
 
 
 def test_an_old_follower_reads_the_demand_as_a_cut_of_its_whole_log() -> None:
-    assert decide_truncation(Diverging(SET_ASIDE, 2), [(0, 1), (4, 3)], 1, 9) == 1
+    assert decide_truncation(Diverging(SET_ASIDE_LOG_EPOCH, 2), [(0, 1), (4, 3)], 1, 9) == 1
 
 
 @pytest.mark.parametrize("shared", [0, 3])
@@ -117,7 +117,7 @@ def test_an_outdated_log_with_lost_records_is_kept() -> None:
 
 def test_the_first_offset_of_a_mirror_is_a_deletion() -> None:
     pair = Pair()
-    begin_at(pair.leader, 40)
+    start_log_at(pair.leader, 40)
     follow(pair)
     assert (pair.leader.deleted_below, pair.partition.deleted_below) == (40, 40)
 

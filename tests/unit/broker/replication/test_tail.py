@@ -2,16 +2,16 @@ from __future__ import annotations
 
 from broker.api.network.limits import NetworkLimits
 from broker.replication import feed
-from broker.replication.feed import TailBudget, TailCache
+from broker.replication.feed import BatchCacheBudget, TailCache
 
 
-def budget_of(free_bytes: int) -> TailBudget:
-    budget = TailBudget(0)
+def budget_of(free_bytes: int) -> BatchCacheBudget:
+    budget = BatchCacheBudget(0)
     budget.free_bytes = free_bytes
     return budget
 
 
-def filled(budget: TailBudget, count: int = 3, size: int = 10) -> TailCache:
+def filled(budget: BatchCacheBudget, count: int = 3, size: int = 10) -> TailCache:
     kept = TailCache(budget)
     for number in range(count):
         kept.append(2 * number, 2 * number + 2, memoryview(bytes([number]) * size))
@@ -57,14 +57,14 @@ def test_never_more_than_the_budget() -> None:
 
 
 def test_never_more_than_a_partitions_share() -> None:
-    budget = budget_of(10 * feed.PARTITION_BYTES_MAX)
-    kept = filled(budget, 5, feed.PARTITION_BYTES_MAX // 2)
-    assert budget.free_bytes >= 9 * feed.PARTITION_BYTES_MAX
+    budget = budget_of(10 * feed.PARTITION_CACHE_BYTES_MAX)
+    kept = filled(budget, 5, feed.PARTITION_CACHE_BYTES_MAX // 2)
+    assert budget.free_bytes >= 9 * feed.PARTITION_CACHE_BYTES_MAX
     assert kept.read(8, 1) is not None
 
 
 def test_the_waiting_requests_of_one_connection_fit() -> None:
-    assert NetworkLimits().connection_bytes_max + 2**20 <= feed.PARTITION_BYTES_MAX
+    assert NetworkLimits().connection_bytes_max + 2**20 <= feed.PARTITION_CACHE_BYTES_MAX
 
 
 def test_a_gap_ends_what_was_kept() -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from broker.rpc import silence
 from broker.rpc.silence import SilenceWatch
-from controller.channels import KEEPALIVE_MS, PING_MS_MAX
+from controller.channels import KEEPALIVE_MS, PING_TIMEOUT_MS
 
 
 class Timers:
@@ -53,7 +53,7 @@ def test_a_silent_connection_is_pinged_and_then_given_up_once(
     watched = Watched(monkeypatch)
     while watched.timers.fire():
         pass
-    assert watched.events == [(KEEPALIVE_MS, "ping"), (KEEPALIVE_MS + PING_MS_MAX, "given up")]
+    assert watched.events == [(KEEPALIVE_MS, "ping"), (KEEPALIVE_MS + PING_TIMEOUT_MS, "given up")]
 
 
 def test_whatever_arrives_keeps_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:

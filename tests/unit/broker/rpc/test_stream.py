@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from broker.rpc.connection import Http2Connection
-from broker.rpc.messages import PREFIX, FlowControlError
+from broker.rpc.messages import GRPC_MESSAGE_PREFIX, FlowControlError
 from broker.rpc.stream import Http2Stream, StreamClosed
 from tests.support.in_loop import in_loop, turns
 
@@ -53,7 +53,7 @@ def stream_on(carrier: Carrier, send_window: int = 1 << 20) -> Http2Stream:
 
 
 def framed(message: bytes) -> memoryview:
-    return memoryview(PREFIX.pack(0, len(message)) + message)
+    return memoryview(GRPC_MESSAGE_PREFIX.pack(0, len(message)) + message)
 
 
 def test_large_parts_are_not_copied_and_small_ones_are_joined() -> None:

@@ -10,9 +10,9 @@ import pytest
 
 from broker.api.security.session import client_text
 from broker.schemas import validation_records, validation_worker
-from broker.schemas.refusal_log import LINES_MAX, PERIOD_MS, RefusalLog
+from broker.schemas.refusal_log import PERIOD_MS, WARNINGS_PER_PERIOD_MAX, RefusalLog
 from broker.schemas.validation import SchemaValidator
-from broker.schemas.validation_pattern import compile_run_pattern, match_schema_ids
+from broker.schemas.validation_pattern import compile_same_id_pattern, match_schema_ids
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import HEADER_SIZE
 from ottla.record.build import build_batch
@@ -20,7 +20,7 @@ from ottla.record.compression import Compression
 from ottla.schemas.state import Content, Reference, RegistryState, Version
 from ottla.schemas.wire import KEY_HEADER, VALUE_HEADER, frame, unframe
 from storage.config import LogConfig
-from storage.process.slicing import SLICED, TooLong, start
+from storage.process.slicing import PAUSING_PACE, WorkTooLong, start
 
 NOW = 1_700_000_000_000
 ID = {"ottla.value.schema.validation": "id"}
@@ -30,7 +30,7 @@ ORDER = Content(
     '{"type":"record","name":"Order","namespace":"shop","fields":[{"name":"a","type":"string"}]}',
 )
 GOOD = frame(1, b"\2x")
-RUNS = {part: compile_run_pattern(part) for part in ("key", "value")}
+RUNS = {part: compile_same_id_pattern(part) for part in ("key", "value")}
 
 
 class Registry:
@@ -81,7 +81,7 @@ def refusal(validator, settings, batch):
     config = LogConfig.from_topic_configs(settings)
 
     async def main():
-        found = start(partial(validator.prepare, "orders", batch, None, config, NOW, SLICED))
+        found = start(partial(validator.prepare, "orders", batch, None, config, NOW, PAUSING_PACE))
         return await found if isinstance(found, Coroutine) else found
 
     outcome = asyncio.run(main()).outcome
@@ -129,7 +129,7 @@ def test_keys_have_a_subject_of_their_own(registry, validator):
 def test_only_a_batch_whose_ids_were_accepted_before_is_accepted_at_once(registry, validator):
     def at_once(*records, settings=ID, **options):
         config = LogConfig.from_topic_configs(settings)
-        return validator.accepts_at_once("orders", batch_of(*records, **options), config)
+        return validator.accepts_on_fast_path("orders", batch_of(*records, **options), config)
 
     assert not at_once(GOOD)
     assert refusal(validator, ID, batch_of(GOOD)) is None
@@ -147,12 +147,12 @@ def test_only_a_batch_whose_ids_were_accepted_before_is_accepted_at_once(registr
 def test_a_known_id_needs_no_wait_and_a_deleted_one_is_refused(registry, validator):
     config = LogConfig.from_topic_configs(ID)
     at_once = partial(validator.prepare, "orders", batch_of(GOOD), None, config, NOW, None)
-    with pytest.raises(TooLong):
+    with pytest.raises(WorkTooLong):
         at_once()
     assert refusal(validator, ID, batch_of(GOOD)) is None
     assert at_once().result()
     assert registry.catch_ups == 1
-    with pytest.raises(TooLong):
+    with pytest.raises(WorkTooLong):
         validator.prepare("orders", batch_of(*[GOOD] * 2_000), None, config, NOW, None)
     registry.register("orders-value", 1, deleted=True)
     registry.follow()
@@ -343,9 +343,9 @@ def test_the_log_of_refusals_is_bounded_and_escaped(caplog):
     assert "at 10.0.0.7:50000: bad\\n\\x1b[2J" in line
     for number in range(100):
         log.note("orders", client(str(number)), "bad", NOW + PERIOD_MS - 1)
-    assert len(caplog.messages) == len(log._logged) == LINES_MAX
+    assert len(caplog.messages) == len(log._logged) == WARNINGS_PER_PERIOD_MAX
     log.note("orders", client("0"), "bad", NOW + PERIOD_MS)
-    assert len(caplog.messages) == LINES_MAX + 1
+    assert len(caplog.messages) == WARNINGS_PER_PERIOD_MAX + 1
 
 
 def test_the_log_quotes_no_record(registry, validator, caplog):

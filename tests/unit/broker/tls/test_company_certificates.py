@@ -15,7 +15,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from broker.api.network.settings import ClientTlsSettings
-from broker.rpc.settings import NodeTlsSettings, OwnNode
+from broker.rpc.settings import LocalNode, NodeTlsSettings
 from broker.rpc.tls import check_node_tls, node_tls, quorum_tls
 from broker.tls import certificates, peers
 from ottla.client.settings.cluster_settings import security_of
@@ -24,7 +24,7 @@ from tests.support.security.company import P256, Company
 
 pytestmark = pytest.mark.process
 
-NODE = OwnNode(1, "127.0.0.1", is_broker=True, has_other_voters=True)
+NODE = LocalNode(1, "127.0.0.1", is_broker=True, has_other_voters=True)
 TLS_1_2, TLS_1_3 = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
 
 

@@ -1,6 +1,6 @@
 """The states that the console shows for the nodes of the quorum."""
 
-from broker.web.console.quorum import quorum_of
+from broker.web.console.quorum import build_quorum_view
 from ottla.client.model import QuorumDescription, QuorumReplica
 
 NOW_MS = 1_000_000
@@ -20,7 +20,7 @@ def test_a_dead_voter_without_lag_is_silent_and_an_observer_has_no_vote():
         replica(5, lag=0, silent_ms=3_000),
     )
     observers = (replica(6, lag=0, silent_ms=0),)
-    quorum = quorum_of(QuorumDescription(2, 7, 90_000, voters, observers, {}))
+    quorum = build_quorum_view(QuorumDescription(2, 7, 90_000, voters, observers, {}))
     assert [(row.role, row.state) for row in quorum.rows] == [
         ("follower", "silent"),
         ("leader", "in sync"),

@@ -4,7 +4,7 @@ from collections import deque
 
 import pytest
 
-from controller.channels import PING_MS_MAX
+from controller.channels import PING_TIMEOUT_MS
 from controller.generated import raft_pb2
 from controller.quorum import fragments
 from controller.quorum.fragments import FRAGMENT_BYTES, FragmentReceiver, FragmentSender
@@ -39,7 +39,7 @@ def test_fragments_fill_the_line_and_leave_time_for_a_ping(bytes_per_ms):
     for batch in FragmentSender(line, line).split(piece(size)):
         free_ms = max(free_ms, line.time_ms) + batch.ByteSize() / bytes_per_ms
         line.receipts_ms.append(free_ms + 100)
-        assert line.receipts_ms[-1] - line.time_ms < 0.7 * PING_MS_MAX
+        assert line.receipts_ms[-1] - line.time_ms < 0.7 * PING_TIMEOUT_MS
         received += receiver.receive(batch)
     assert free_ms < 1.05 * size / bytes_per_ms + 1_000
     *signs, whole = received

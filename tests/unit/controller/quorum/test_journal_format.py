@@ -45,7 +45,7 @@ def test_scan_returns_what_was_written() -> None:
     found = layout.scan(bytes(_file(ONE, TWO)))
     assert found.header == HEADER
     assert found.bodies == ONE + TWO
-    assert found.end == found.dirty_end or found.dirty_end < found.end + 8
+    assert found.end == found.nonzero_bytes_end or found.nonzero_bytes_end < found.end + 8
     assert layout.parse_entry(found.bodies[0]) == (b"first", 1, 1)
     assert layout.parse_vote(found.bodies[1]) == (4, None)
     assert layout.parse_vote(layout.encode_vote_body(5, 2)) == (5, 2)
@@ -69,7 +69,7 @@ def test_a_later_record_of_the_torn_batch_does_not_make_it_damage() -> None:
     torn[start : start + 24] = bytes(24)
     found = layout.scan(bytes(torn))
     assert found.bodies == ONE
-    assert found.dirty_end > found.end
+    assert found.nonzero_bytes_end > found.end
 
 
 def test_every_damage_below_the_last_sync_is_refused() -> None:

@@ -99,7 +99,7 @@ def test_an_empty_controller_gets_no_command_if_it_joins_by_itself():
 
 
 def test_a_folder_of_another_quorum_is_emptied_and_never_added():
-    node = NonVoter(OWN_DISK, was_voter=True, is_of_other_quorum=True)
+    node = NonVoter(OWN_DISK, was_voter=True, belongs_to_other_quorum=True)
     steps = non_voter_problem(MANUAL, node, with_leader()).steps
     assert [step.action for step in steps] == ["stop_node", "empty_folder", "start_node"]
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from broker.api.handlers.calls.old_form import embedded_call, serve_in_old_form
+from broker.api.handlers.calls.old_form import embedded_call, serve_call_via_alter_configs
 from broker.api.security.authorizer import AllowAll
 from broker.api.security.session import Session
 from controller.metadata.rules import METADATA_VERSION_FEATURE
@@ -43,7 +43,9 @@ def services(ottla: CommandLine, monkeypatch: pytest.MonkeyPatch) -> Any:
 
     def serve(request: Any, node_id: int) -> Any:
         session = Session("1", "CLIENTS")
-        return asyncio.run(serve_in_old_form(services, session, embedded_call(request), ""))
+        return asyncio.run(
+            serve_call_via_alter_configs(services, session, embedded_call(request), "")
+        )
 
     monkeypatch.setattr(ottla.kafka, "_incremental_alter_configs", serve)
     monkeypatch.setattr(restore.time, "sleep", lambda _: None)

@@ -96,11 +96,11 @@ async def test_downloads_and_their_queue_are_bounded(monkeypatch: pytest.MonkeyP
 @in_loop
 async def test_extents_that_readers_have_left_make_room() -> None:
     archive = Archive(1)
-    partitions = [await archive.partition(1) for _ in range(2 * reading_cache.PARTS_MIN)]
+    partitions = [await archive.partition(1) for _ in range(2 * reading_cache.CACHED_PARTS_MIN)]
     for records in partitions:
         await archive.read(records, 0)
-        archive.clock.advance(reading_cache.IDLE_MS + 1)
-    assert archive.bytes_max < (reading_cache.PARTS_MIN + 1) * 2 * BATCH_BYTES
+        archive.clock.advance(reading_cache.PART_IDLE_AFTER_MS + 1)
+    assert archive.bytes_max < (reading_cache.CACHED_PARTS_MIN + 1) * 2 * BATCH_BYTES
 
 
 @in_loop
@@ -120,8 +120,8 @@ async def test_a_failed_download_is_repeated_after_a_pause(monkeypatch: pytest.M
 @in_loop
 async def test_slow_readers_do_not_exclude_another_for_ever() -> None:
     archive = Archive(1)
-    late, *slow = [await archive.partition(1) for _ in range(reading_cache.PARTS_MIN + 1)]
-    for _ in range(reading_cache.FRESH_MS_MAX // 1_000 + 1):
+    late, *slow = [await archive.partition(1) for _ in range(reading_cache.CACHED_PARTS_MIN + 1)]
+    for _ in range(reading_cache.EVICTION_PROTECTION_MS_MAX // 1_000 + 1):
         for records in slow:
             await archive.read(records, 0)
         archive.clock.advance(1_000)

@@ -18,7 +18,7 @@ import uvloop
 from ottla.core.clock import SystemClock
 from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.compaction.compactor import Compactor
-from storage.compaction.job import CompactionJob, Outcome, Source
+from storage.compaction.job import CompactionJob, Outcome, SourceSegment
 from storage.compaction.latest_offsets import MEMORY_BYTES_PER_KEY
 from storage.compaction.worker_process import WorkerProcess
 from storage.log.log import Log
@@ -388,7 +388,7 @@ def test_in_a_process_of_its_own(tmp_path: Path) -> None:
 
 @pytest.mark.process
 def test_a_pass_that_cannot_read_is_an_error_of_the_disk(tmp_path: Path) -> None:
-    job = CompactionJob(str(tmp_path), (Source(0, 10, 100),), 0, {}, (), 0, 0, 1, 1, 1, 1)
+    job = CompactionJob(str(tmp_path), (SourceSegment(0, 10, 100),), 0, {}, (), 0, 0, 1, 1, 1, 1)
 
     async def run() -> list[Outcome]:
         return [outcome async for outcome in WorkerProcess().run(job)]
@@ -413,7 +413,7 @@ def test_a_process_that_ends_before_it_has_its_job_is_an_error_of_that_pass(
         return process
 
     monkeypatch.setattr(asyncio, "create_subprocess_exec", start_and_end)
-    job = CompactionJob(str(tmp_path), (Source(0, 10, 100),), 0, {}, (), 0, 0, 1, 1, 1, 1)
+    job = CompactionJob(str(tmp_path), (SourceSegment(0, 10, 100),), 0, {}, (), 0, 0, 1, 1, 1, 1)
 
     async def run() -> list[Outcome]:
         return [outcome async for outcome in WorkerProcess().run(job)]
@@ -427,7 +427,9 @@ def test_a_process_that_ends_before_it_has_its_job_is_an_error_of_that_pass(
 def test_one_process_runs_the_jobs_that_follow_each_other_unless_one_fails(tmp_path, monkeypatch):
     data = replicated(keyed((b"k", b"v")), base_offset=0)
     (tmp_path / f"{0:020d}.log").write_bytes(data)
-    job = CompactionJob(str(tmp_path), (Source(0, 1, len(data)),), 0, {}, (), 0, 0, 999, 99, 99, 9)
+    job = CompactionJob(
+        str(tmp_path), (SourceSegment(0, 1, len(data)),), 0, {}, (), 0, 0, 999, 99, 99, 9
+    )
     processes, start, worker = [], asyncio.create_subprocess_exec, WorkerProcess()
 
     async def counted(*arguments, **options):

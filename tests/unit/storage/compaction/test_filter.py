@@ -192,4 +192,4 @@ def test_the_emptied_batch_of_an_expired_producer_waits_for_the_other_replicas()
     batch = stored(keyed((b"a", b"1"), producer_id=7, sequence=0))
     emptied = bytes(apply(filter_of({b"a": 5}, producers={7: LastBatch(0, 0)}), batch))
     assert apply(filter_of({}, limits=KEEP_ALL), emptied) is emptied
-    assert apply(filter_of({}, limits=DeletionLimits(agreed_offset=1)), emptied) is None
+    assert apply(filter_of({}, limits=DeletionLimits(removable_below_offset=1)), emptied) is None

@@ -12,7 +12,7 @@ from storage.compaction.job import (
     Finished,
     LastBatch,
     Outcome,
-    Source,
+    SourceSegment,
     decode_outcome,
     encode_outcome,
 )
@@ -23,7 +23,7 @@ from storage.segments.transaction_index import AbortedTransaction
 def test_a_job_comes_out_as_it_went_in() -> None:
     job = CompactionJob(
         "/data/t-0",
-        (Source(0, 10, 100), Source(10, 20, 200)),
+        (SourceSegment(0, 10, 100), SourceSegment(10, 20, 200)),
         5,
         {7: LastBatch(3, 1), 8: LastBatch(None, 2)},
         (AbortedTransaction(7, 1, 2, 3),),

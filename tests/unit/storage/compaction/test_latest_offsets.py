@@ -37,7 +37,7 @@ def test_keys_of_every_length_are_told_apart():
     keys = KeyMap(len(names))
     assert keys.put(names, range(1_000, 1_140)) == 140
     assert len(list(keys.latest_marks())) == 140
-    assert keys.latest_among([*names, b"other"], range(141)) == [140]
+    assert keys.marks_not_superseded([*names, b"other"], range(141)) == [140]
 
 
 def test_the_file_stays_within_its_bound(file):

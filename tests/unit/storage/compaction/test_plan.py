@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from storage.compaction.job import Source
+from storage.compaction.job import SourceSegment
 from storage.compaction.plan import CompactionPlan, SegmentFacts, plan_compaction
 from storage.config import LogConfig
 
@@ -14,7 +14,9 @@ NOW = 100_000
 def segments(count: int, size: int = 100) -> list[SegmentFacts]:
     """Ten offsets a segment, a second apart; the last one is active."""
     return [
-        SegmentFacts(Source(10 * n, 10 * n + 10, size), n < count - 1, 1_000 * n, 1_000 * n + 999)
+        SegmentFacts(
+            SourceSegment(10 * n, 10 * n + 10, size), n < count - 1, 1_000 * n, 1_000 * n + 999
+        )
         for n in range(count)
     ]
 

@@ -17,7 +17,7 @@ from storage.repair.ranges import repair
 from storage.segments import segment
 from storage.segments.checked_batches import BatchWalker
 from storage.segments.cut_files import CUT_EVENTS_KEPT
-from storage.segments.slices import FRESH_MS
+from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS
 from storage.vfs import OpenMode, read_file
 from tests.support.in_loop import in_loop
 from tests.support.storage.compaction import COMPACTED, keyed
@@ -66,7 +66,7 @@ def test_only_what_this_process_has_just_appended_is_fresh():
     disk, log = filled(1)
     first = log.read(0, 1000, end_offset=1)
     assert first.is_fresh
-    disk.clock.advance(FRESH_MS + 1)
+    disk.clock.advance(UNCHECKED_AFTER_APPEND_MS + 1)
     fill(log, 1)
     assert not first.is_fresh
     assert [log.read(at, 1000, end_offset=2).is_fresh for at in (0, 1)] == [False, True]

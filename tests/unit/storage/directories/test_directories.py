@@ -110,7 +110,7 @@ def test_a_mark_without_an_environment_is_of_the_one_that_is_there(paths: list[P
     directories.checkpoints.note_log(key(directories.all[0]), CHECKPOINT)
     directories.checkpoints.commit()
     close(directories)
-    mark = paths[0] / names.STOP_MARK
+    mark = paths[0] / names.STOP_MARK_FILE
     lines = mark.read_text().splitlines(keepends=True)
     mark.write_text("".join(line for line in lines if not line.startswith("checkpoints.id")))
     directories = take(paths)

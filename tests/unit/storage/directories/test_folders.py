@@ -41,7 +41,7 @@ def test_only_logs_are_listed(vfs: MemoryVfs) -> None:
     folders.create(A, "t", 0, ID)
     folders.create(A, "t-1", 2, ID)
     folders.create(A, "gone", 0, ID)
-    retired = folders.rename_with_ending(A, "gone", 0, names.DELETE_ENDING)
+    retired = folders.rename_with_ending(A, "gone", 0, names.DELETE_FOLDER_SUFFIX)
     vfs.mkdirs("/a/checkpoints.lmdb")
     vfs.open("/a/meta.properties", OpenMode.CREATE)
     assert folders.list_partitions(A) == [("t", 0), ("t-1", 2)]

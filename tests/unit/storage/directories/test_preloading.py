@@ -12,7 +12,11 @@ import pytest
 from ottla.core.clock import ManualClock
 from storage import names
 from storage.directories import preloading
-from storage.directories.preloading import END_BYTES, LOGS_PER_SAMPLE, SEGMENT_FILES_MAX
+from storage.directories.preloading import (
+    LOGS_PER_SAMPLE,
+    PRELOAD_BYTES_PER_FILE_END,
+    SEGMENT_FILES_MAX,
+)
 from storage.manager.manager import LogManager
 from storage.vfs import OsVfs
 
@@ -46,7 +50,7 @@ def start(directory: Path, *, is_cached: bool) -> None:
 
 
 def test_the_ends_of_the_newest_files_are_requested(tmp_path: Path, advice: Advice) -> None:
-    folder, size = tmp_path / "t-0", 5 * END_BYTES
+    folder, size = tmp_path / "t-0", 5 * PRELOAD_BYTES_PER_FILE_END
     small = [write(folder, name) for name in (names.PARTITION_METADATA, names.MANIFEST)]
     segments = [
         write(folder, names.segment_name(offset) + names.LOG_SUFFIX, size)
@@ -54,7 +58,11 @@ def test_the_ends_of_the_newest_files_are_requested(tmp_path: Path, advice: Advi
     ]
     write(folder, names.segment_name(9) + names.TORN_SUFFIX)
     start(tmp_path, is_cached=False)
-    ends = [(inode, position) for inode in segments[2:] for position in (0, size - END_BYTES)]
+    ends = [
+        (inode, position)
+        for inode in segments[2:]
+        for position in (0, size - PRELOAD_BYTES_PER_FILE_END)
+    ]
     assert sorted(advice) == sorted([*ends, *((inode, 0) for inode in small)])
 
 

@@ -335,7 +335,7 @@ def test_a_lone_append_is_written_in_its_turn_and_those_of_a_crowded_turn_togeth
         for appends in (1, 50, 50, 1, 1, 1, 1, 1):
             for item in range(appends):
                 rounds.add(item)
-                rounds.start_if_alone()
+                rounds.start_if_single_item()
             at_once, worker.jobs = worker.jobs, 0
             await asyncio.sleep(0)
             jobs.append((at_once, worker.jobs))

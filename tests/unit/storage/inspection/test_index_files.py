@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from storage.inspection.index_files import OFFSET_ENTRY, filled_size, read_entries
+from storage.inspection.index_files import OFFSET_ENTRY, read_entries, size_without_trailing_zeros
 from storage.vfs import OpenMode
 from tests.support.storage.memory_vfs import MemoryFile, MemoryVfs
 
@@ -48,5 +48,5 @@ def test_an_index_without_entries_is_empty() -> None:
 def test_each_byte_is_read_once_at_most() -> None:
     data = OFFSET_ENTRY.pack(1, 1) * 10 + bytes(1 << 20) + OFFSET_ENTRY.pack(2, 2) + bytes(1 << 20)
     file = CountedFile(written(data).open(PATH, OpenMode.READ))
-    assert filled_size(file, OFFSET_ENTRY) == len(data) - (1 << 20)
+    assert size_without_trailing_zeros(file, OFFSET_ENTRY) == len(data) - (1 << 20)
     assert file.read <= len(data)

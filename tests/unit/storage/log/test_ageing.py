@@ -6,8 +6,8 @@ import pytest
 
 from storage.config import LogConfig
 from storage.log.replay_limit import (
-    AGE_MS_MAX,
     LOGS_PER_ROUND_MAX,
+    SNAPSHOT_DELAY_MS_MAX,
     ReplayWork,
     choose_logs_to_snapshot,
 )
@@ -142,9 +142,9 @@ def test_a_long_recovery_logs_its_progress(monkeypatch, caplog):
 def test_the_largest_and_the_oldest_logs_are_due():
     replays = {"small": ReplayWork(5, 1), "large": ReplayWork(90, 1), "old": ReplayWork(1, 0)}
     assert choose_logs_to_snapshot(replays, 96, 1) == []
-    assert choose_logs_to_snapshot(replays, 95, AGE_MS_MAX) == ["large", "old"]
+    assert choose_logs_to_snapshot(replays, 95, SNAPSHOT_DELAY_MS_MAX) == ["large", "old"]
     many = {number: ReplayWork(9, 0) for number in range(999)}
-    assert len(choose_logs_to_snapshot(many, 1, AGE_MS_MAX)) == LOGS_PER_ROUND_MAX
+    assert len(choose_logs_to_snapshot(many, 1, SNAPSHOT_DELAY_MS_MAX)) == LOGS_PER_ROUND_MAX
 
 
 def test_a_snapshot_in_steps_has_the_changes_between_them(monkeypatch):

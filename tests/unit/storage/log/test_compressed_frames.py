@@ -11,7 +11,7 @@ from ottla.record.compression import Compression, compress
 from storage.config import LogConfig
 from storage.log.message_rules import prepare
 from storage.log.validation import check_replicated
-from storage.process.slicing import AT_ONCE
+from storage.process.slicing import NEVER_PAUSING_PACE
 from tests.support.storage.frames import (
     LINKED,
     LZ4,
@@ -40,7 +40,7 @@ DEEP_DAMAGE = {
 
 def refusal(frame: bytes, codec: Compression, config: LogConfig) -> str | None:
     try:
-        prepare(batch_of(frame, codec), config, NOW, AT_ONCE).result()
+        prepare(batch_of(frame, codec), config, NOW, NEVER_PAUSING_PACE).result()
     except ProtocolError as error:
         return f"{error.code.name}: {error.message}"
     return None

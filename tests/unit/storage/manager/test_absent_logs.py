@@ -11,7 +11,7 @@ from storage.config import LogConfig
 from storage.directories.used_logs import UsedLogs
 from storage.errors import LogDamaged
 from storage.log.log import Log
-from storage.manager.absent_logs import UNRECORDED_OFFSETS_MAX
+from storage.manager.absent_logs import OFFSETS_SINCE_CHECKPOINT_MAX
 from storage.manifest.trust import LogTrust
 from storage.vfs import OpenMode
 from tests.support.broker.partitions import TOPIC_ID, make_logs
@@ -187,7 +187,7 @@ def test_after_a_kill_the_next_log_resumes_above_all_that_may_be_lost(next_stop:
     assert broker.waits()
     broker.restart(next_stop)
     resume_offset = broker.accept_loss()
-    assert resume_offset > UNRECORDED_OFFSETS_MAX
+    assert resume_offset > OFFSETS_SINCE_CHECKPOINT_MAX
     broker.restart("power")
     assert (broker.waits(), broker.resume_offset) == (False, resume_offset)
 

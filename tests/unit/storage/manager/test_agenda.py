@@ -16,7 +16,7 @@ from ottla.core.errors import DecodeError
 from storage.compaction.compactor import Compactor
 from storage.config import LogConfig
 from storage.log.log import Log
-from storage.log.replay_limit import AGE_MS_MAX
+from storage.log.replay_limit import SNAPSHOT_DELAY_MS_MAX
 from storage.log.retention import NO_ARCHIVE_HOLD, ArchiveHold
 from storage.manager.ageing import PRODUCER_CHECK_INTERVAL_MS
 from storage.manager.agenda import Deadlines
@@ -29,7 +29,7 @@ COMPACT = frozenset({"compact"})
 
 def check_everything(disk: Disk, later_ms: int = 0) -> None:
     """A round in which every interval has passed."""
-    disk.keep_house(later_ms + max(PRODUCER_CHECK_INTERVAL_MS, AGE_MS_MAX))
+    disk.keep_house(later_ms + max(PRODUCER_CHECK_INTERVAL_MS, SNAPSHOT_DELAY_MS_MAX))
 
 
 def settle(disk: Disk) -> None:

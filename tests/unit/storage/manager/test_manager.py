@@ -658,7 +658,7 @@ def test_of_two_logs_of_a_partition_the_longer_one_is_opened(
         alone.close()
     manager = take(vfs, *paths)
     manager.mark_running(2)
-    assert manager.found_topic_ids == (TOPIC_ID,)
+    assert manager.sampled_topic_ids == (TOPIC_ID,)
     log = manager.open_log("t", 0, TOPIC_ID, SMALL)
     assert (log.directory.path, log.log_end_offset) == ("/a", 5)
     (kept,) = (name for name in vfs.listdir("/b") if name.startswith("t-0"))

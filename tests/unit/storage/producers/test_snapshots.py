@@ -4,7 +4,7 @@ from ottla.record.batch import read_header
 from ottla.record.build import build_batch
 from storage.checkpoints.cache import Checkpoints, LogKey, MemoryStore
 from storage.producers.replayer import Replayer, UnreplayedRange
-from storage.producers.snapshots import INTERVAL_BYTES, ProducerSnapshots
+from storage.producers.snapshots import SNAPSHOT_INTERVAL_BYTES, ProducerSnapshots
 from storage.producers.state import ProducerState
 from storage.segments.segment import Segment
 from tests.support.storage.disk import batch, marker, replicated
@@ -56,13 +56,13 @@ def test_which_are_kept() -> None:
 
 def test_when_they_are_taken() -> None:
     snapshots, checkpoints = made()
-    snapshots.bytes_since_snapshot = INTERVAL_BYTES + 1
+    snapshots.bytes_since_snapshot = SNAPSHOT_INTERVAL_BYTES + 1
     assert not snapshots.maybe_take(ProducerState(), 5)  # of nobody: not worth it
     assert snapshots.maybe_take(state_of(1), 5)
     assert not snapshots.maybe_take(state_of(1), 6)
     assert checkpoints.snapshot_offsets(KEY) == [5]
     many = state_of(5_000)
-    snapshots.bytes_since_snapshot = INTERVAL_BYTES + 1
+    snapshots.bytes_since_snapshot = SNAPSHOT_INTERVAL_BYTES + 1
     assert not snapshots.maybe_take(many, 7)  # many producers: dearer, so more seldom
 
 

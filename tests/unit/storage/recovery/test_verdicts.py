@@ -81,7 +81,7 @@ def test_removed_segments_are_missing_with_their_exact_offsets(removed, loses_ch
     is_sound = 0 not in removed and not loses_checkpoints  # they have the leader epochs
     assert log.facts.trust is (LogTrust.SOUND if is_sound else LogTrust.SHORTENED)
     repair_from(log, batches)
-    log.facts.note_compared()
+    log.facts.note_log_matches_leader()
     log = disk.restart()
     assert served(log) == batches
     check_recorded(log)
@@ -195,7 +195,7 @@ def test_the_copy_in_the_checkpoints_stands_for_a_lost_manifest(fault):
         replace_file(disk.vfs, MANIFEST, older if fault == "older" else b"")
     log = start(disk)
     assert (served(log), log.deleted_below, log.facts.trust) == (batches, 7, LogTrust.SHORTENED)
-    log.facts.note_compared()
+    log.facts.note_log_matches_leader()
     disk.manager.close()
     lose_checkpoints(disk)
     check_recorded(log := start(disk))

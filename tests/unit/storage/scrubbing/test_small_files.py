@@ -16,7 +16,7 @@ def test_each_flipped_bit_is_repaired(name):
     for position, byte in enumerate(intact):
         for bit in range(0 if byte == ord("\n") else 8):
             disk.vfs.open(path, OpenMode.WRITE).pwrite(bytes([byte ^ 1 << bit]), position)
-            assert not marks.is_foreign(disk.vfs, "/data", directory.directory_id)
+            assert not marks.is_removed_or_replaced(disk.vfs, "/data", directory.directory_id)
             assert disk.manager.scrub_files(directory) == [path]
             assert read_file(disk.vfs, path) == intact
     assert disk.manager.scrub_files(directory) == []

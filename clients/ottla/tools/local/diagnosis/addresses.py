@@ -14,7 +14,7 @@ from typing import Final
 from ottla.core.health.problems import ProblemKind
 from ottla.core.health.steps import Action, Step, manual_step
 from ottla.tools.local.diagnosis.facts import (
-    NOT_REGISTERED,
+    NOT_REGISTERED_PROBLEMS,
     AddressFacts,
     ClusterFacts,
 )
@@ -32,7 +32,7 @@ from ottla.tools.local.reachability import (
     is_loopback,
 )
 
-_CORRECT_ADDRESS: Final = manual_step(
+_FIX_BOOTSTRAP_ADDRESS_STEP: Final = manual_step(
     Action.CHANGE_CLIENTS, "name another with --bootstrap"
 ).only_if("if the address is wrong")
 
@@ -45,7 +45,7 @@ def check_addresses(facts: ClusterFacts) -> Iterator[Finding]:
             continue
         if address.address in facts.fenced_brokers.values() and address.address not in alive:
             continue  # # `nodes.fenced_brokers` reports this broker
-        if address.address in alive and facts.has_problem(*NOT_REGISTERED):
+        if address.address in alive and facts.has_problem(*NOT_REGISTERED_PROBLEMS):
             continue
         if address.failure is DialFailure.ISOLATED:
             continue  # # the node reports this problem itself
@@ -102,7 +102,7 @@ def _bootstrap_address_steps(facts: ClusterFacts, address: str) -> list[Step]:
         start += ", or start a cluster with 'ottla up'"
     return [
         manual_step(Action.START_NODE, start),
-        _CORRECT_ADDRESS,
+        _FIX_BOOTSTRAP_ADDRESS_STEP,
         ask.only_if("if the node runs"),
     ]
 
@@ -118,7 +118,7 @@ def check_metadata_agreement(facts: ClusterFacts) -> Iterator[Finding]:
             manual_step(Action.CHANGE_CLIENTS, "name the brokers of one cluster with --bootstrap"),
         )
         return
-    if facts.has_problem(ProblemKind.CONTROLLER_STUCK, *NOT_REGISTERED):
+    if facts.has_problem(ProblemKind.CONTROLLER_STUCK, *NOT_REGISTERED_PROBLEMS):
         return
     if all(address.controller_id is None for address in responding):
         yield Finding.with_steps(

@@ -21,9 +21,9 @@ from ottla.core.health.unseen import UncheckedPart
 from ottla.tools.local.findings import Finding
 from ottla.tools.local.reachability import DialFailure, is_loopback
 
-SOME_TOPICS: Final = "some topics"
+HIDDEN_TOPICS_LABEL: Final = "some topics"
 """The entry of `ClusterFacts.unread` for a user who may not see every topic."""
-NOT_REGISTERED: Final = (
+NOT_REGISTERED_PROBLEMS: Final = (
     ProblemKind.UNKNOWN_QUORUM,
     ProblemKind.NO_QUORUM,
     ProblemKind.DUPLICATE_NODE_ID,

@@ -16,7 +16,7 @@ from ottla.core.health.problems import NAMES_MAX, named
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.core.reassignment.throttles import LISTS, RATES, entries_of
 from ottla.tools.local.diagnosis.facts import (
-    SOME_TOPICS,
+    HIDDEN_TOPICS_LABEL,
     ClusterFacts,
 )
 from ottla.tools.local.findings import (
@@ -25,7 +25,7 @@ from ottla.tools.local.findings import (
 )
 
 _UTILIZATION_HIGH = 0.7
-_RUNNING_MIN = 0.1
+_RUNNING_SHARE_MIN = 0.1
 """The smallest share of time that a broker must run on a CPU to count as busy.
 
 Below it, the broker has almost no load, however long it waits for a core.
@@ -57,7 +57,9 @@ def _leftover_throttles(facts: ClusterFacts) -> Iterator[Finding]:
     in_use |= {topic for topic, _ in facts.targets if "*" in throttled_replicas.get(topic, ())}
     # A broker's throttled rate applies to all reassignments. Report it only if no reassignment uses
     # a throttle and this user can see all topics, because a hidden topic may need it.
-    for broker_id in () if in_use or SOME_TOPICS in facts.unread else facts.throttled_brokers:
+    for broker_id in (
+        () if in_use or HIDDEN_TOPICS_LABEL in facts.unread else facts.throttled_brokers
+    ):
         if broker_id is None:
             yield _leftover_throttle_finding(
                 "the default of all brokers", _unset_step(*RATES, "--all-brokers")
@@ -93,7 +95,7 @@ def load_hints(facts: ClusterFacts) -> Iterator[Finding]:
     """Report the brokers that were near their CPU limit for a minute. They are slow but healthy."""
     for broker_id, load in sorted(facts.loads.items()):
         lacks_quota = load.quota_used >= _UTILIZATION_HIGH
-        is_busy = load.utilization >= _UTILIZATION_HIGH and load.running >= _RUNNING_MIN
+        is_busy = load.utilization >= _UTILIZATION_HIGH and load.running >= _RUNNING_SHARE_MIN
         if load.seconds < WINDOW_SECONDS or not (lacks_quota or is_busy):
             continue
         problem = f"broker {broker_id} was {load.utilization:.0%} busy in the last minute, "

@@ -18,8 +18,8 @@ from typing import Final
 from ottla.core.health.problems import ProblemKind, ReportedProblem
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.tools.local.diagnosis.facts import (
-    NOT_REGISTERED,
-    SOME_TOPICS,
+    HIDDEN_TOPICS_LABEL,
+    NOT_REGISTERED_PROBLEMS,
     ClusterFacts,
     NodeFacts,
 )
@@ -112,7 +112,7 @@ def _with_corrected_remedy(facts: ClusterFacts, problem: ReportedProblem) -> Rep
 def fenced_brokers(facts: ClusterFacts) -> Iterator[Finding]:
     """Report fenced brokers, even those without replicas. Local nodes have their own findings."""
     local_ids = {node.node_id for node in facts.nodes}
-    explaining = {kind.value for kind in (ProblemKind.BROKER_ISOLATED, *NOT_REGISTERED)}
+    explaining = {kind.value for kind in (ProblemKind.BROKER_ISOLATED, *NOT_REGISTERED_PROBLEMS)}
     for broker_id, address in sorted(facts.fenced_brokers.items()):
         if broker_id in local_ids or facts.kinds_reported_by(broker_id) & explaining:
             continue
@@ -152,7 +152,9 @@ def _lost_broker_steps(facts: ClusterFacts, broker_id: int) -> list[Step]:
 
 def _can_remove_broker(facts: ClusterFacts, broker_id: int) -> bool:
     """Return whether each replica of the broker has a leader, and another broker to move to."""
-    is_known = all(unseen.subject not in (SOME_TOPICS, "the partitions") for unseen in facts.unseen)
+    is_known = all(
+        unseen.subject not in (HIDDEN_TOPICS_LABEL, "the partitions") for unseen in facts.unseen
+    )
     if not is_known or not facts.has_goals:
         return False
     usable = {live_id for live_id in facts.live_brokers if not facts.is_drained(live_id)}

@@ -31,7 +31,7 @@ from ottla.tools.local.findings import (
 
 UNCLEAN: Final = "unclean.leader.election.enable"
 _START_ACTIONS: Final = (Action.START_NODE, Action.REPLACE_NODE)
-_OPTIONS_MAX: Final = 20
+_NAMES_PER_COMMAND_MAX: Final = 20
 """The most topics or partitions in one command. The next run of `ottla doctor` lists the remaining
 ones.
 """
@@ -204,7 +204,7 @@ def postpone_unsafe_starts(facts: ClusterFacts, findings: Iterable[Finding]) -> 
 
 
 def _repeat_option(option: str, values: Sequence[object]) -> list[str]:
-    return [word for value in values[:_OPTIONS_MAX] for word in (option, str(value))]
+    return [word for value in values[:_NAMES_PER_COMMAND_MAX] for word in (option, str(value))]
 
 
 def _lagging_replica_steps(facts: ClusterFacts, partitions: Sequence[PartitionState]) -> list[Step]:

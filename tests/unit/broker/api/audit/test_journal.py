@@ -206,5 +206,5 @@ async def test_a_lasting_failure_and_a_recent_loss_are_warnings_that_end() -> No
         disk.error, journal.lost = None, 1
         await async_wait_until(lambda: disk.lines)
         assert "has lost entries" in str(*journal.problems())
-        clock.advance(module.LOSS_REPORTED_MS)
+        clock.advance(module.LOSS_REPORT_DURATION_MS)
         assert not [*journal.problems()]

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import broker
-from broker.api.configs.loggers import ALIASES, KAFKA, alter_loggers, describe_loggers
+from broker.api.configs.loggers import ALIASES, KAFKA_LOGGER_NAME, alter_loggers, describe_loggers
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -18,7 +18,7 @@ CLEANER = logging.getLogger("storage.compaction.compactor")
 
 @pytest.fixture(autouse=True)
 def restored_levels() -> Iterator[None]:
-    loggers = [logging.getLogger(), *map(logging.getLogger, (KAFKA, *ALIASES.values()))]
+    loggers = [logging.getLogger(), *map(logging.getLogger, (KAFKA_LOGGER_NAME, *ALIASES.values()))]
     before = [one.level for one in loggers]
     logging.getLogger().setLevel(logging.INFO)
     yield
@@ -43,20 +43,20 @@ def test_a_name_of_kafka_controls_the_logger_of_the_same_events() -> None:
 
 def test_a_logger_keeps_its_own_level_until_that_is_deleted() -> None:
     alter("kafka.log.LogCleaner", "ERROR")
-    alter(KAFKA, "TRACE")
+    alter(KAFKA_LOGGER_NAME, "TRACE")
     assert not CLEANER.isEnabledFor(logging.WARNING)
     assert (levels()["kafka.server.ControllerServer"], levels()["root"]) == ("TRACE", "INFO")
     alter("kafka.log.LogCleaner", None)
     assert CLEANER.isEnabledFor(logging.DEBUG)
-    alter(KAFKA, None)
+    alter(KAFKA_LOGGER_NAME, None)
     alter("root", "FATAL")
     assert not CLEANER.isEnabledFor(logging.ERROR)
     assert levels()["kafka.log.LogCleaner"] == "FATAL"
 
 
 def test_a_validation_changes_nothing() -> None:
-    alter(KAFKA, "DEBUG", validate_only=True)
-    assert levels()[KAFKA] == "INFO"
+    alter(KAFKA_LOGGER_NAME, "DEBUG", validate_only=True)
+    assert levels()[KAFKA_LOGGER_NAME] == "INFO"
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,9 @@ def test_a_validation_changes_nothing() -> None:
 def test_one_wrong_change_prevents_all(change: ConfigChange, code: ErrorCode) -> None:
     before = levels()
     with pytest.raises(ProtocolError) as raised:
-        alter_loggers(1, "1", [ConfigChange(KAFKA, SET, "DEBUG"), change], validate_only=False)
+        alter_loggers(
+            1, "1", [ConfigChange(KAFKA_LOGGER_NAME, SET, "DEBUG"), change], validate_only=False
+        )
     assert (raised.value.code, levels()) == (code, before)
 
 

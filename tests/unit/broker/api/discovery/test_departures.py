@@ -5,7 +5,11 @@ from typing import Any, cast
 
 import pytest
 
-from broker.api.discovery.departures import DEAD_MS_MAX, LINGER_MS, Departures
+from broker.api.discovery.departures import (
+    FENCED_BROKER_LISTED_MS,
+    PRESUMED_DEAD_MS_MAX,
+    Departures,
+)
 
 
 def state(**fenced: bool) -> Any:
@@ -32,16 +36,16 @@ def test_who_is_fenced_lingers_for_a_while(departures: Departures) -> None:
     assert departures.lingering(100) == frozenset()
     departures.note_metadata(state(b1=False, b2=True), [2], 100)
     assert departures.lingering(100) == {2}
-    assert departures.lingering(100 + LINGER_MS - 1) == {2}
-    assert departures.lingering(100 + LINGER_MS) == frozenset()
+    assert departures.lingering(100 + FENCED_BROKER_LISTED_MS - 1) == {2}
+    assert departures.lingering(100 + FENCED_BROKER_LISTED_MS) == frozenset()
 
 
 def test_a_second_change_of_a_fenced_broker_does_not_start_the_time_anew(
     departures: Departures,
 ) -> None:
     departures.note_metadata(state(b2=True), [2], 100)
-    departures.note_metadata(state(b2=True), [2], 100 + LINGER_MS - 1)
-    assert departures.lingering(100 + LINGER_MS) == frozenset()
+    departures.note_metadata(state(b2=True), [2], 100 + FENCED_BROKER_LISTED_MS - 1)
+    assert departures.lingering(100 + FENCED_BROKER_LISTED_MS) == frozenset()
 
 
 def test_who_is_back_does_not_linger(departures: Departures) -> None:
@@ -68,5 +72,5 @@ def test_a_dead_process_counts_until_it_is_fenced_or_replaced(departures: Depart
 
 def test_a_refusal_is_not_believed_for_ever(departures: Departures) -> None:
     departures.note_dead(2, 20, 100)
-    assert departures.dead(state(b2=False), 100 + DEAD_MS_MAX - 1) == {2}
-    assert departures.dead(state(b2=False), 100 + DEAD_MS_MAX) == frozenset()
+    assert departures.dead(state(b2=False), 100 + PRESUMED_DEAD_MS_MAX - 1) == {2}
+    assert departures.dead(state(b2=False), 100 + PRESUMED_DEAD_MS_MAX) == frozenset()

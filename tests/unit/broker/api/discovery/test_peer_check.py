@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from broker.api.discovery.departures import DEAD_MS_MAX, RECOVERED_MS, Departures
+from broker.api.discovery.departures import PRESUMED_DEAD_MS_MAX, RECOVERED_AFTER_MS, Departures
 from broker.api.discovery.peer_check import CHECK_VALID_MS, FENCE_WAIT_MS_MAX, PeerCheck
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -141,9 +141,9 @@ def test_a_broker_that_outlives_its_refusals_is_left_to_the_controller(fake_brok
     fake_broker.check(2)
     assert fake_broker.dead == {2}
     for refusing, pause_ms in [
-        ({2}, DEAD_MS_MAX),
+        ({2}, PRESUMED_DEAD_MS_MAX),
         (set(), CHECK_VALID_MS),
-        ({2}, 10 * RECOVERED_MS),
+        ({2}, 10 * RECOVERED_AFTER_MS),
     ]:
         fake_broker.refusing = refusing
         fake_broker.clock.advance(pause_ms)
@@ -158,7 +158,7 @@ def test_a_refusal_counts_again_after_a_restart_or_a_repair(
     fake_broker.refusing = {2}
     fake_broker.check(2)
     fake_broker.refusing = set()
-    fake_broker.clock.advance(DEAD_MS_MAX if is_restarted else RECOVERED_MS)
+    fake_broker.clock.advance(PRESUMED_DEAD_MS_MAX if is_restarted else RECOVERED_AFTER_MS)
     fake_broker.state.brokers[2].broker_epoch += is_restarted
     fake_broker.check(2)
     fake_broker.refusing = {2}

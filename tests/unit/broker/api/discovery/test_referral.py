@@ -4,9 +4,9 @@ import pytest
 
 from broker.api.discovery import referral
 from broker.api.discovery.referral import (
-    REPEAT_GAP_MS_MAX,
+    METADATA_REPEAT_GAP_MS_MAX,
     disconnect_stuck_client,
-    refer_to_others,
+    refer_client_to_other_brokers,
 )
 from broker.api.security.session import Session
 from broker.confirmation.verdict import Report, Verdict
@@ -18,7 +18,7 @@ from ottla.protocol.messages.metadata_response import (
 )
 from tests.support.controller.cluster_states import Cluster
 
-ALONE = Verdict(1, 10, {}, silent=frozenset({2, 3}), is_survivor=True, is_cut_off=True)
+ALONE = Verdict(1, 10, {}, silent=frozenset({2, 3}), has_few_responses=True, is_cut_off=True)
 WITH_THIRD = Verdict(1, 10, {3: Report(10)}, silent=frozenset({2}))
 
 
@@ -40,7 +40,7 @@ def refer(verdict, requested, **replicas):
         ],
     )
     serves = verdict.survey(state).serves_partition
-    is_closed = refer_to_others(response, state, verdict, serves_partition=serves)
+    is_closed = refer_client_to_other_brokers(response, state, verdict, serves_partition=serves)
     leaders = [topic.partitions[0].leader_id for topic in response.topics]
     return [broker.node_id for broker in response.brokers], leaders, is_closed
 
@@ -68,7 +68,7 @@ def test_only_the_leader_that_no_other_replica_confirms_is_withheld():
     ("replicas", "pause_ms", "closed_at"),
     [
         ((3, 1, 2), 1_000, [5]),
-        ((3, 1, 2), REPEAT_GAP_MS_MAX + 1, []),
+        ((3, 1, 2), METADATA_REPEAT_GAP_MS_MAX + 1, []),
         ((3, 1), 1_000, []),
         ((2, 1, 3), 1_000, []),
     ],

@@ -54,7 +54,7 @@ def respond(
     """The partitions that the response names."""
     return [
         partition.key
-        for partition in context.session.to_read("reader")
+        for partition in context.session.partitions_to_read("reader")
         if context.note_response(
             partition,
             None if error else (high_watermark, high_watermark, 0),
@@ -99,7 +99,7 @@ def test_partitions_that_sent_records_go_to_the_end() -> None:
     client = Client(cache())
     context = client.fetch(asked("a"), asked("b"), asked("c"))
     respond(context, sizes={"a": 5})
-    assert [p.topic for p in client.fetch().session.to_read("reader")] == ["b", "c", "a"]
+    assert [p.topic for p in client.fetch().session.partitions_to_read("reader")] == ["b", "c", "a"]
 
 
 def test_without_a_session_everything_is_named_every_time() -> None:

@@ -21,7 +21,7 @@ OFFSET = 10
 
 class InDoubt:
     def __init__(self, reports, is_isolated):
-        self.verdict = Verdict(1, OFFSET, reports, is_survivor=True, is_cut_off=is_isolated)
+        self.verdict = Verdict(1, OFFSET, reports, has_few_responses=True, is_cut_off=is_isolated)
         self.has_operator_override = False
 
     def is_confirmed(self):

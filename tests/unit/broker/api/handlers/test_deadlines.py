@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import asyncio
 
-from broker.api.handlers.deadlines import INTERVAL_S_MAX, Deadlines
+from broker.api.handlers.deadlines import CHECK_INTERVAL_SECONDS_MAX, Deadlines
 from tests.support.broker.fetching import on_still_time, settle
 from tests.support.in_loop import in_loop
 from tests.support.waiting import SECONDS_MAX
@@ -49,7 +49,7 @@ async def test_time_outs_for_which_nobody_waits_are_forgotten() -> None:
     for timeout_ms in range(3_600_000, 3_601_000):
         deadlines.add(request, timeout_ms)
         deadlines.discard(request, timeout_ms)
-    asyncio.get_running_loop().now += INTERVAL_S_MAX
+    asyncio.get_running_loop().now += CHECK_INTERVAL_SECONDS_MAX
     await asyncio.sleep(0)
     await settle()
     assert (deadlines._by_timeout, deadlines._timer, request.is_set()) == ({}, None, False)

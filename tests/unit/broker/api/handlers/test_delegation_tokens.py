@@ -15,7 +15,7 @@ from broker.api.security.authorizer import AclAuthorizer
 from broker.api.security.delegation_tokens import DelegationTokens
 from broker.api.security.sasl.authentication import Authentication, SaslListener
 from broker.api.security.sasl.credentials import Credentials
-from broker.api.security.sasl.exchange import Proof
+from broker.api.security.sasl.exchange import VerifiedIdentity
 from broker.api.security.sasl.scram import ScramExchange
 from broker.api.security.sasl.settings import SaslSettings
 from broker.api.security.session import Session
@@ -209,8 +209,8 @@ def proven(fake_broker: FakeBroker, left_ms: int | None, *groups: str) -> Sessio
     listener = SaslListener("CLIENTS", "SASL_SSL", SaslSettings(reauth_ms_max=1_000), {})
     session.sasl = Authentication(listener, session)
     end_ms = None if left_ms is None else clock.timestamp_ms() + left_ms
-    proof = Proof("User:anna", expires_timestamp_ms=end_ms, groups=frozenset(groups))
-    session.sasl.on_proof(proof, clock.now_ms(), clock.timestamp_ms())
+    proof = VerifiedIdentity("User:anna", expires_timestamp_ms=end_ms, groups=frozenset(groups))
+    session.sasl.on_identity_verified(proof, clock.now_ms(), clock.timestamp_ms())
     return session
 
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from broker.api.handlers.calls.old_form import describe_hidden
+from broker.api.handlers.calls.old_form import describe_whether_acls_hide_entries
 from broker.api.security.access import CLUSTER_NAME
 from broker.api.security.session import Session
 from ottla.core.errors import ErrorCode
@@ -29,5 +29,7 @@ from tests.support.broker.authorizer import Refusing
 def test_a_question_needs_its_right_and_one_known_list(keys, code):
     services = SimpleNamespace(authorizer=Refusing(CLUSTER_NAME, "a:b", "__transaction_state"))
     resource = DescribeConfigsResource(4, HIDDEN, keys)
-    (result,) = asyncio.run(describe_hidden(services, Session("c", "P"), resource)).results
+    (result,) = asyncio.run(
+        describe_whether_acls_hide_entries(services, Session("c", "P"), resource)
+    ).results
     assert (result.error_code, result.configs) == (code, [])

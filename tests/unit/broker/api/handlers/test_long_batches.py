@@ -11,7 +11,7 @@ import pytest
 from broker.api.handlers import list_offsets, produce
 from broker.api.handlers.spec import RequestContext
 from broker.api.security.session import Session
-from broker.coordinators.transactions.admission import Admissions
+from broker.coordinators.transactions.admission import TransactionVerifier
 from broker.replication.partition import Partition
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
@@ -29,7 +29,7 @@ from ottla.record.batch import iter_records, read_header
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
 from storage.process import threads
-from storage.process.slicing import SLICED, wait
+from storage.process.slicing import PAUSING_PACE, wait
 from tests.support.broker.partitions import lead
 from tests.support.turns.measuring import exchange, frame_of, serving
 from tests.support.turns.record_cases import TIME_MS, broker
@@ -138,7 +138,7 @@ def test_a_prepared_batch_that_waits_for_its_transaction_borrows_no_buffer() -> 
         services, (partition,) = broker(cleanup_policy="compact")
         admitted = asyncio.get_running_loop().create_future()
         gate: Any = type("Gate", (), {"admit": lambda *_, **__: admitted})()
-        services.admissions = Admissions(gate, verifies=True)
+        services.admissions = TransactionVerifier(gate, verifies=True)
         records = batch(producer_id=7, producer_epoch=0, base_sequence=0, transactional=True)
         session = Session("c", "P")
         reply = send(services, request(records, transactional_id="x"), session)
@@ -190,7 +190,7 @@ def test_a_log_that_closes_during_a_search_is_not_damaged(monkeypatch) -> None:
         wait(asyncio.sleep(0))
         return function()
 
-    monkeypatch.setattr(SLICED, "in_thread", later)
+    monkeypatch.setattr(PAUSING_PACE, "in_thread", later)
 
     async def test() -> None:
         services, (partition,) = broker()

@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from broker.api.discovery.departures import LINGER_MS
+from broker.api.discovery.departures import FENCED_BROKER_LISTED_MS
 from broker.api.handlers import metadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -257,7 +257,7 @@ def test_a_broker_that_has_just_left_is_listed_but_offline(fake_broker: FakeBrok
     assert [b.node_id for b in response.brokers] == [1, 2, 3]
     assert response.brokers[2].port == 9003
     assert response.topics[0].partitions[0].offline_replicas == [3]
-    fake_broker.clock.advance(LINGER_MS)
+    fake_broker.clock.advance(FENCED_BROKER_LISTED_MS)
     assert [b.node_id for b in call(fake_broker, request("t")).brokers] == [1, 2]
 
 

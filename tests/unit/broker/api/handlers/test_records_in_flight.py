@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from broker.api.handlers.describe_configs import InFlightEntries
+from broker.api.handlers.describe_configs import ShareInFlightConfigEntries
 from broker.api.security.access import Operation
 from ottla.core.errors import ProtocolError
 from ottla.protocol.extensions.in_flight import (
@@ -19,7 +19,7 @@ from tests.support.broker.authorizer import Refusing
 LED = entry_name("jobs", 0)
 
 
-def entries(*refused: tuple[Operation, str]) -> InFlightEntries:
+def entries(*refused: tuple[Operation, str]) -> ShareInFlightConfigEntries:
     """The broker leads partition 0 and follows partition 1."""
     replicas = {("jobs", i): SimpleNamespace(is_leader=i == 0, topic_id=b"") for i in range(2)}
     services: Any = SimpleNamespace(
@@ -28,7 +28,7 @@ def entries(*refused: tuple[Operation, str]) -> InFlightEntries:
         shares=SimpleNamespace(opened=None),
     )
     session: Any = object()
-    return InFlightEntries(services, session)
+    return ShareInFlightConfigEntries(services, session)
 
 
 def test_only_partitions_that_the_broker_leads_have_an_entry() -> None:

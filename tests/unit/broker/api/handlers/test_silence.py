@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from broker.api.handlers.silence import silence_entries
+from broker.api.handlers.silence import consumer_idle_time_entries
 from broker.api.security.access import ResourceType
 from broker.api.security.session import Session
 from ottla.core.health.silence import ClientPartition
@@ -17,5 +17,7 @@ def test_an_entry_needs_a_topic_and_the_rights_to_describe_it_and_the_group(fake
     services.groups = SimpleNamespace(partition_of=lambda group_id: None)
     services.authorizer = SimpleNamespace(allows=lambda _, __, kind, name: kind is not refused)
     names = [ClientPartition("app", "10.0.0.7", topic, 0).entry_name for topic in ("t", "unknown")]
-    entries = silence_entries(services, Session("c", "P"), "g", [*names, "session.timeout.ms"])
+    entries = consumer_idle_time_entries(
+        services, Session("c", "P"), "g", [*names, "session.timeout.ms"]
+    )
     assert [one.name for one in entries] == ([] if refused else names[:1])

@@ -12,7 +12,7 @@ import pytest
 
 from broker.api.handlers.spec import CloseConnection
 from broker.api.network import order
-from broker.api.network.framing import TURN_BYTES
+from broker.api.network.framing import READ_BYTES_PER_LOOP_ITERATION
 from broker.api.quotas.table import Client, QuotaKind
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.heartbeat_request import HeartbeatRequest
@@ -301,12 +301,15 @@ def test_no_other_connection_gets_a_buffer_that_work_still_reads() -> None:
     run(test)
 
 
-@pytest.mark.parametrize(("tls", "size"), [(None, 4 * TURN_BYTES), ("context", TURN_BYTES)])
+@pytest.mark.parametrize(
+    ("tls", "size"),
+    [(None, 4 * READ_BYTES_PER_LOOP_ITERATION), ("context", READ_BYTES_PER_LOOP_ITERATION)],
+)
 def test_a_large_request_is_received_in_several_turns(tls, size) -> None:
     async def test() -> None:
         f = Fixture(lambda number: HeartbeatResponse())
         f.transport.get_extra_info = {"sslcontext": tls}.get
-        f.connect().feed(struct.pack(">i", 20 * TURN_BYTES))
+        f.connect().feed(struct.pack(">i", 20 * READ_BYTES_PER_LOOP_ITERATION))
         for _ in range(3):
             assert f.transport.is_reading_
             assert len(f.connection.get_buffer(-1)) == size

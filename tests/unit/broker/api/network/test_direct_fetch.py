@@ -13,13 +13,13 @@ from broker.api.fetching.sessions import EVICTION_MS, FetchSessionCache
 from broker.api.handlers import fetch
 from broker.api.network.direct_fetch import DirectFetch
 from broker.api.quotas.table import QuotaKind
-from broker.replication.feed import RecentBatches, TailBudget, next_offset_of
+from broker.replication.feed import BatchCacheBudget, RecentBatches, next_offset_of
 from broker.replication.leader.replica_selector import RACK_AWARE
 from broker.replication.replica.consumer_view import ConsumerView
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.fetch_request import FetchRequest
 from storage.log.log import Log
-from storage.segments.slices import FRESH_MS
+from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS
 from tests.support.broker.fetching import WAIT_MS, Broker, Consumer, id_of, on_still_time, settle
 from tests.support.broker.partitions import batch_of, fill
 
@@ -73,13 +73,13 @@ async def test_all_groups_receive_a_new_batch_from_memory_until_it_is_old(monkey
     fill(broker.replicas[BUSY], b"one", b"two")
     (batches,) = {bytes((await one.fetch())[BUSY].records) for one in quick}
     assert (reads, broker.replicas[BUSY].traffic.records_out) == ([], 6)
-    await broker.pass_time(FRESH_MS + 1)
+    await broker.pass_time(UNCHECKED_AFTER_APPEND_MS + 1)
     assert (await late.fetch())[BUSY].records == batches
     assert reads
 
 
 def test_recent_batches_keep_a_quarter_of_the_budget_at_most():
-    budget = TailBudget(40_000)
+    budget = BatchCacheBudget(40_000)
     first, second = RecentBatches(budget), RecentBatches(budget)
     first.append(0, 1, bytes(1_000), now_ms=0)
     for offset in range(100):
@@ -87,7 +87,7 @@ def test_recent_batches_keep_a_quarter_of_the_budget_at_most():
         assert 0 <= budget.recent_free_bytes < 10_000
     assert first.read(0, 1, 9_999, now_ms=0) is None
     assert second.read(98, 100, 9_999, now_ms=0) == bytes(2_000)
-    first.append(1, 2, b"later", now_ms=2 * FRESH_MS + 1)
+    first.append(1, 2, b"later", now_ms=2 * UNCHECKED_AFTER_APPEND_MS + 1)
     assert budget.recent_free_bytes > 9_000
 
 

@@ -20,7 +20,7 @@ from broker.api.network.connection import Connection
 from broker.api.network.direct_produce import VERSIONS, DirectProduce
 from broker.api.network.dispatch import Dispatcher
 from broker.api.quotas.table import QuotaKind
-from broker.coordinators.transactions.admission import Admissions
+from broker.coordinators.transactions.admission import TransactionVerifier
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.produce_request import (
@@ -76,7 +76,9 @@ class Broker(Fixture):
             fake_broker.partitions[key, 0] = self.partition
         self.log, self.services = hold_writes(self.partition.usable_log), fake_broker.services
         self.services.authorizer = authorizer or self.services.authorizer
-        self.services.admissions = Admissions(SimpleNamespace(admit=self.admit), verifies=True)
+        self.services.admissions = TransactionVerifier(
+            SimpleNamespace(admit=self.admit), verifies=True
+        )
         spec = produce.HANDLER if is_short else replace(produce.HANDLER)
         self.host.dispatcher = Dispatcher([spec], self.services, quotas)
         self.host.start_task = asyncio.ensure_future
@@ -228,7 +230,7 @@ async def test_only_acks_all_waits_for_a_follower_and_times_out() -> None:
 async def test_a_batch_that_a_full_disk_refuses_at_once_is_not_acknowledged() -> None:
     broker = Broker()
     broker.disks.vfs.fail("write", errno.ENOSPC)
-    broker.log.directory.writer.write_if_alone = lambda: write(broker.log)
+    broker.log.directory.writer.write_now_if_single_append = lambda: write(broker.log)
     broker.feed(request(acks=1))
     assert (broker.codes(), broker.waits()) == ([ErrorCode.KAFKA_STORAGE_ERROR], (0, 0, 0))
 

@@ -14,7 +14,7 @@ from broker.api.handlers.api_versions import api_versions_handler
 from broker.api.handlers.services import BrokerServices
 from broker.api.handlers.spec import CloseConnection, EncodedResponse, HandlerSpec, RequestContext
 from broker.api.network.dispatch import Dispatcher, Exchange
-from broker.api.network.transfer import INLINE_BYTES
+from broker.api.network.transfer import INLINE_SLICE_BYTES_MAX
 from broker.api.quotas.table import Client, QuotaKind
 from broker.api.security.authorizer import AllowAll
 from broker.api.security.session import Session
@@ -300,7 +300,13 @@ def fetch_response(*sizes: int, path: Path) -> FetchResponse:
 
 @pytest.mark.parametrize(
     "sizes",
-    [(0,), (10,), (10, 0, 20), (INLINE_BYTES + 1,), (10, INLINE_BYTES + 1, 20, INLINE_BYTES + 2)],
+    [
+        (0,),
+        (10,),
+        (10, 0, 20),
+        (INLINE_SLICE_BYTES_MAX + 1,),
+        (10, INLINE_SLICE_BYTES_MAX + 1, 20, INLINE_SLICE_BYTES_MAX + 2),
+    ],
 )
 def test_small_slices_travel_in_the_response_and_large_ones_as_slices(
     sizes: tuple[int, ...], tmp_path: Path
@@ -317,7 +323,7 @@ def test_small_slices_travel_in_the_response_and_large_ones_as_slices(
                 17,
                 lambda *_: response,
                 access=(),
-                sends_parts=True,
+                sends_file_ranges=True,
                 throttles_in_response=True,
             )
         ],
@@ -326,7 +332,7 @@ def test_small_slices_travel_in_the_response_and_large_ones_as_slices(
     frame = request(ApiKey.FETCH, 12, FetchRequest().encode(12), flexible=True)
     out = bytearray(b"before")
     parts = dispatcher.encode(serve(dispatcher, frame), out)
-    if max(sizes) <= INLINE_BYTES:
+    if max(sizes) <= INLINE_SLICE_BYTES_MAX:
         assert parts is None
         whole = bytes(out)
     else:
@@ -337,7 +343,7 @@ def test_small_slices_travel_in_the_response_and_large_ones_as_slices(
             if isinstance(part, bytes | bytearray | memoryview):
                 pieces.append(bytes(part))
             else:
-                assert part.size > INLINE_BYTES
+                assert part.size > INLINE_SLICE_BYTES_MAX
                 pieces.append(os.pread(part.fileno(), part.size, part.position))
         whole = b"".join(pieces)
     size, correlation_id = struct.unpack_from(">ii", whole, 6)

@@ -11,7 +11,7 @@ from broker.api.handlers import handlers
 from broker.api.handlers.share_requests import share_request
 from broker.api.handlers.spec import CloseConnection, RequestContext
 from broker.api.network import gate
-from broker.api.network.needs import NEEDS, ConfirmationNeed
+from broker.api.network.needs import CONFIRMATION_NEED_BY_API, ConfirmationNeed
 from broker.api.security.forwarded import FORWARDED
 from broker.api.security.session import Session
 from broker.coordinators.transactions.transaction_coordinator import ProducerIds
@@ -27,14 +27,16 @@ from tests.support.virtual_time import on_virtual_time
 
 COORDINATED = [
     key
-    for key, need in NEEDS.items()
+    for key, need in CONFIRMATION_NEED_BY_API.items()
     if need in (ConfirmationNeed.COORDINATOR_READ, ConfirmationNeed.COORDINATOR_WRITE)
 ]
 
 
 def test_every_api_says_which_confirmation_it_needs():
-    assert NEEDS.keys() == {handler.api_key for handler in handlers(telemetry=True)}
-    assert {NEEDS[key] for key in FORWARDED} == {ConfirmationNeed.COMMAND}
+    assert CONFIRMATION_NEED_BY_API.keys() == {
+        handler.api_key for handler in handlers(telemetry=True)
+    }
+    assert {CONFIRMATION_NEED_BY_API[key] for key in FORWARDED} == {ConfirmationNeed.COMMAND}
 
 
 @pytest.mark.parametrize("key", COORDINATED, ids=lambda key: key.name)
@@ -167,7 +169,9 @@ async def test_a_request_is_dropped_if_its_client_has_left_during_the_doubt_but_
     async with doubting_broker() as broker:
         commit = Request(broker, ApiKey.OFFSET_COMMIT, group_id="t")
         produce = Request(broker, ApiKey.PRODUCE, acks=0)
-        commit.context.session.has_left = produce.context.session.has_left = lambda: True
+        commit.context.session.has_client_disconnected = (
+            produce.context.session.has_client_disconnected
+        ) = lambda: True
         await produce.admit()
         with pytest.raises(CloseConnection):
             await commit.admit()

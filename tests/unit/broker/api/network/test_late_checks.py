@@ -20,7 +20,7 @@ from storage.process.slicing import Work
 from storage.process.threads import reader_pool
 from storage.segments import checking
 from storage.segments.checking import check_slice
-from storage.segments.slices import FRESH_MS, LogSlice
+from storage.segments.slices import UNCHECKED_AFTER_APPEND_MS, LogSlice
 from storage.vfs import OpenMode, OsVfs
 from tests.support.in_loop import in_loop
 from tests.support.storage.page_cache import FakePageCache
@@ -75,7 +75,7 @@ def test_a_small_slice_is_copied_only_while_its_check_counts(slice_of):
     found, data, _ = slice_of([10])
     found = check_slice(found)
     assert read_cached(found) == data
-    found.origin.clock.advance(FRESH_MS + 1)
+    found.origin.clock.advance(UNCHECKED_AFTER_APPEND_MS + 1)
     assert read_cached(found) is None
 
 
@@ -108,7 +108,7 @@ async def test_a_slow_client_receives_no_byte_that_has_changed_since_the_check(
     writer = ResponseWriter(loop, transport, reader_pool, on_drained=close, on_failure=close)
     writer.write_parts([b"head", await Work(partial(check_slice, found)), b"end"])
     assert writer.held_bytes <= transfer.TLS_CHUNK_BYTES
-    found.origin.clock.advance(FRESH_MS + 1)
+    found.origin.clock.advance(UNCHECKED_AFTER_APPEND_MS + 1)
     if is_damaged:
         flip_at(found.file.path, len(data) - (400_000 if has_sendfile else 100))
     reader, peer = await asyncio.open_connection(sock=theirs)

@@ -3,7 +3,7 @@ from broker.api.network.buffer_pool import POOLED_BUFFER_BYTES, BufferPool
 
 
 def take(pool: BufferPool) -> memoryview:
-    buffer, pool.spare = pool.spare or pool.new_spare(), None
+    buffer, pool.spare = pool.spare or pool.allocate_spare_buffer(), None
     return buffer
 
 

@@ -7,7 +7,7 @@ from broker.api.network.accounts import NodeAccount
 from broker.api.network.buffer_pool import SMALL_BUFFER_BYTES, BufferPool
 from broker.api.network.connection import Connection
 from broker.api.network.framing import FrameBuffer
-from broker.api.network.unsent import COPY_BYTES_MIN, UNCOUNTED_BYTES
+from broker.api.network.unsent import RESPONSE_LIMIT_BYTES_MIN, UNCOUNTED_BYTES_PER_CONNECTION
 from storage.process.memory import MIB, budget
 from tests.support.broker.connection_fakes import Fixture
 from tests.support.broker.transport import FakeTransport
@@ -44,7 +44,7 @@ def test_the_assured_parts_of_many_users_have_a_bound():
 
 @in_loop
 async def test_a_response_counts_until_it_is_sent_and_the_slowest_client_yields():
-    f = Fixture(lambda _: EncodedResponse(bytes(UNCOUNTED_BYTES + 100_000)))
+    f = Fixture(lambda _: EncodedResponse(bytes(UNCOUNTED_BYTES_PER_CONNECTION + 100_000)))
     unsent, clients = f.host.unsent, []
     unsent.bytes_max = 250_000
     for _ in range(3):
@@ -53,11 +53,11 @@ async def test_a_response_counts_until_it_is_sent_and_the_slowest_client_yields(
         f.feed(HEARTBEAT)
         clients.append((f.connection, f.transport))
     assert [transport.is_aborted for _, transport in clients] == [True, False, False]
-    assert unsent._budget.response_bytes_max == COPY_BYTES_MIN
+    assert unsent._budget.response_bytes_max == RESPONSE_LIMIT_BYTES_MIN
     clients[1][0].resume_writing()
     clients[2][0].connection_lost(None)
     assert unsent.bytes == 0
-    assert unsent._budget.response_bytes_max > COPY_BYTES_MIN
+    assert unsent._budget.response_bytes_max > RESPONSE_LIMIT_BYTES_MIN
 
 
 @in_loop

@@ -58,7 +58,7 @@ def test_idle_connections_yield_to_a_busy_one(clock):
     buffers = two_large(clock)
     transports = [Transport(buffers) for _ in range(5)]
     assert growing(transports) == [3, 4]
-    buffers.note_need(transports[0])
+    buffers.request_large_buffers(transports[0])
     clock.advance(LARGE_BUFFERS_KEPT_MS)
     transports += [Transport(buffers) for _ in range(5)]
     assert growing(transports) == [0, 9]
@@ -68,11 +68,11 @@ def test_buffers_pass_on_only_when_they_are_idle_and_empty_or_closed(clock):
     buffers = two_large(clock)
     transports = [Transport(buffers) for _ in range(3)]
     for one in transports:
-        buffers.note_need(one)
+        buffers.request_large_buffers(one)
     assert growing(transports) == [0, 1]
     transports[0].queued = MIB
     clock.advance(LARGE_BUFFERS_KEPT_MS)
-    buffers.note_need(transports[2])
+    buffers.request_large_buffers(transports[2])
     assert growing(transports) == [0, 2]
     buffers.discard(transports[0])
     assert not Transport(buffers).sizes
@@ -81,7 +81,7 @@ def test_buffers_pass_on_only_when_they_are_idle_and_empty_or_closed(clock):
 def test_the_sizes_of_the_settings_count_against_the_limit(clock):
     buffers = two_large(clock, send_buffer_bytes=4 * MIB)
     first, second = Transport(buffers), Transport(buffers)
-    buffers.note_need(first)
+    buffers.request_large_buffers(first)
     assert first.sizes == {socket.SO_SNDBUF: 4 * MIB}
     assert second.sizes[socket.SO_SNDBUF] == SMALL_BUFFER_BYTES
 
@@ -90,7 +90,7 @@ def test_an_older_kernel_gets_a_large_fixed_size(clock, monkeypatch):
     monkeypatch.setattr(socket_buffers, "enable_buffer_autotuning", lambda _: False)
     buffers = two_large(clock)
     first, *_ = (Transport(buffers) for _ in range(3))
-    buffers.note_need(first)
+    buffers.request_large_buffers(first)
     assert min(first.sizes.values()) >= MIB
 
 

@@ -10,7 +10,12 @@ from typing import Any, cast
 import pytest
 
 from broker.api.network import transfer
-from broker.api.network.transfer import INLINE_BYTES, TLS_CHUNK_BYTES, ResponseWriter, read_cached
+from broker.api.network.transfer import (
+    INLINE_SLICE_BYTES_MAX,
+    TLS_CHUNK_BYTES,
+    ResponseWriter,
+    read_cached,
+)
 
 
 class FakeTransport:
@@ -218,8 +223,11 @@ def test_small_cached_slices_are_read_and_others_left(
     log: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     content = log.read_bytes()
-    assert read_cached(Slice(log, 7, INLINE_BYTES)) == content[7 : 7 + INLINE_BYTES]
-    assert read_cached(Slice(log, 7, INLINE_BYTES + 1)) is None
+    assert (
+        read_cached(Slice(log, 7, INLINE_SLICE_BYTES_MAX))
+        == content[7 : 7 + INLINE_SLICE_BYTES_MAX]
+    )
+    assert read_cached(Slice(log, 7, INLINE_SLICE_BYTES_MAX + 1)) is None
     assert read_cached(Slice(log, len(content) - 3, 10)) is None
     monkeypatch.setattr(transfer, "read_if_cached", lambda *_: None)
     assert read_cached(Slice(log, 7, 10)) is None

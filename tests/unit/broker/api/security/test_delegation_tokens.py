@@ -7,7 +7,11 @@ import pytest
 
 from broker.api.security.delegation_tokens import DelegationTokens
 from broker.api.security.sasl.credentials import Credentials, KeyDeriver
-from broker.api.security.sasl.exchange import AuthenticationFailed, AuthenticationUnavailable, Proof
+from broker.api.security.sasl.exchange import (
+    AuthenticationFailed,
+    AuthenticationUnavailable,
+    VerifiedIdentity,
+)
 from broker.api.security.sasl.scram import ScramExchange
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.state import ClusterState, DelegationToken, DelegationTokenRemoved
@@ -57,7 +61,7 @@ def test_another_key_gives_other_hmacs() -> None:
 
 def log_in(
     cache: MetadataCache, tokens: DelegationTokens, mechanism: ScramMechanism, password: bytes
-) -> Proof:
+) -> VerifiedIdentity:
     client = scram_client(mechanism, "a", base64.b64encode(password).decode())
     exchange = ScramExchange(mechanism, Credentials(cache, tokens))
     return converse(exchange, client, extensions=",tokenauth=true")

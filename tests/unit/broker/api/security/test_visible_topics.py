@@ -3,7 +3,7 @@ from types import SimpleNamespace
 import pytest
 
 from broker.api.security.session import Session
-from broker.api.security.visible_topics import WITHHELD_STEP, VisibleTopics
+from broker.api.security.visible_topics import REMEDY_STEP_FOR_HIDDEN_TOPICS, VisibleTopics
 from ottla.core.health.problems import Problem, ProblemKind, decode_problems, encode_problems, named
 from ottla.core.health.steps import command_step
 
@@ -41,4 +41,6 @@ def test_no_step_names_a_topic_that_the_user_may_not_see(cause, words, is_shown)
     problem = Problem.with_steps(ProblemKind.ARCHIVE_BEHIND, cause, step)
     report = visible.report(encode_problems([problem]))
     assert (words[-1] in report) is is_shown
-    assert decode_problems(report)[0].steps == (step if is_shown else WITHHELD_STEP,)
+    assert decode_problems(report)[0].steps == (
+        step if is_shown else REMEDY_STEP_FOR_HIDDEN_TOPICS,
+    )

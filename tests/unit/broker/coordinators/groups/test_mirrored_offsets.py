@@ -30,7 +30,7 @@ class Mirror(GroupDriver):
     def new_machine(self) -> GroupMachine:
         return GroupMachine(
             self.settings,
-            lambda: TopicsView({"t": (ID, 2)}, mirror_periods=self.periods),
+            lambda: TopicsView({"t": (ID, 2)}, mirror_period_by_topic=self.periods),
             has_mirrors=lambda: True,
         )
 

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from broker.coordinators.groups.pending import OFFSETS_PER_END_MAX, PendingOffsets
+from broker.coordinators.groups.pending import OFFSETS_PER_TRANSACTION_END_CALL, PendingOffsets
 from broker.coordinators.groups.requests import OffsetToCommit
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 from ottla.core.errors import ErrorCode
@@ -93,7 +93,7 @@ def test_a_deleted_group_does_not_come_back_with_a_marker() -> None:
 
 
 def test_a_large_transaction_ends_in_parts_and_keeps_its_order() -> None:
-    machine, indexes = GroupDriver().machine, range(2 * OFFSETS_PER_END_MAX + 1)
+    machine, indexes = GroupDriver().machine, range(2 * OFFSETS_PER_TRANSACTION_END_CALL + 1)
     for index in indexes:
         machine.replay(record(5, index), 7)
     assert [machine.replay_end(7, is_commit=True) for _ in range(3)] == [True, True, False]

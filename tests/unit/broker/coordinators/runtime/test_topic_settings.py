@@ -5,8 +5,8 @@ from collections.abc import Sequence
 import pytest
 
 from broker.coordinators.runtime.topic_settings import (
-    OFFSETS,
-    TRANSACTIONS,
+    OFFSETS_TOPIC,
+    TRANSACTIONS_TOPIC,
     TopicSettings,
     settings_of,
 )
@@ -57,50 +57,50 @@ class OldCluster(Cluster):
 @in_loop
 async def test_transactions_of_an_earlier_version_stop_following_the_cluster() -> None:
     cluster = OldCluster()
-    cluster.topic(TRANSACTIONS, [2, 1, 3], configs=OLD)
+    cluster.topic(TRANSACTIONS_TOPIC, [2, 1, 3], configs=OLD)
     state = cluster.state
-    assert state.unclean_election_allowed(TRANSACTIONS)
-    await TopicSettings(1, cluster, cluster).complete(TRANSACTIONS)
+    assert state.unclean_election_allowed(TRANSACTIONS_TOPIC)
+    await TopicSettings(1, cluster, cluster).complete(TRANSACTIONS_TOPIC)
     assert cluster.asked == [], "another broker leads it"
     settings = TopicSettings(2, cluster, cluster)
-    await settings.complete(TRANSACTIONS)
-    assert not state.unclean_election_allowed(TRANSACTIONS)
-    assert state.min_insync_replicas(TRANSACTIONS) == 2
-    assert state.configs[TOPIC, TRANSACTIONS].items() >= OLD.items()
-    await settings.complete(TRANSACTIONS)
-    assert cluster.asked == [TRANSACTIONS]
+    await settings.complete(TRANSACTIONS_TOPIC)
+    assert not state.unclean_election_allowed(TRANSACTIONS_TOPIC)
+    assert state.min_insync_replicas(TRANSACTIONS_TOPIC) == 2
+    assert state.configs[TOPIC, TRANSACTIONS_TOPIC].items() >= OLD.items()
+    await settings.complete(TRANSACTIONS_TOPIC)
+    assert cluster.asked == [TRANSACTIONS_TOPIC]
 
 
 @in_loop
 async def test_offsets_follow_the_cluster_in_elections_but_not_in_sizes() -> None:
     cluster = OldCluster()
-    cluster.topic(OFFSETS, [1, 2, 3], configs=OLD)
-    await TopicSettings(1, cluster, cluster).complete(OFFSETS)
-    assert cluster.state.unclean_election_allowed(OFFSETS)
-    assert cluster.state.min_insync_replicas(OFFSETS) == 1
-    assert "max.message.bytes" in cluster.state.configs[TOPIC, OFFSETS]
+    cluster.topic(OFFSETS_TOPIC, [1, 2, 3], configs=OLD)
+    await TopicSettings(1, cluster, cluster).complete(OFFSETS_TOPIC)
+    assert cluster.state.unclean_election_allowed(OFFSETS_TOPIC)
+    assert cluster.state.min_insync_replicas(OFFSETS_TOPIC) == 1
+    assert "max.message.bytes" in cluster.state.configs[TOPIC, OFFSETS_TOPIC]
 
 
 @in_loop
 async def test_what_somebody_has_set_for_the_topic_stays() -> None:
     cluster = OldCluster()
-    cluster.topic(TRANSACTIONS, [1, 2, 3], configs={**OLD, "min.insync.replicas": "3"})
-    await TopicSettings(1, cluster, cluster).complete(TRANSACTIONS)
-    assert cluster.state.min_insync_replicas(TRANSACTIONS) == 3
+    cluster.topic(TRANSACTIONS_TOPIC, [1, 2, 3], configs={**OLD, "min.insync.replicas": "3"})
+    await TopicSettings(1, cluster, cluster).complete(TRANSACTIONS_TOPIC)
+    assert cluster.state.min_insync_replicas(TRANSACTIONS_TOPIC) == 3
 
 
 @in_loop
 async def test_a_controller_that_cannot_be_asked_is_asked_again() -> None:
     cluster = OldCluster()
     settings = TopicSettings(1, cluster, cluster)
-    await settings.complete(TRANSACTIONS)
+    await settings.complete(TRANSACTIONS_TOPIC)
     assert cluster.asked == [], "there is no such topic"
-    cluster.topic(TRANSACTIONS, [1, 2, 3], configs=OLD)
+    cluster.topic(TRANSACTIONS_TOPIC, [1, 2, 3], configs=OLD)
     cluster.error = ProtocolError(ErrorCode.REQUEST_TIMED_OUT)
-    await settings.complete(TRANSACTIONS)
+    await settings.complete(TRANSACTIONS_TOPIC)
     cluster.error = None
-    await settings.complete(TRANSACTIONS)
-    assert cluster.state.min_insync_replicas(TRANSACTIONS) == 2
+    await settings.complete(TRANSACTIONS_TOPIC)
+    assert cluster.state.min_insync_replicas(TRANSACTIONS_TOPIC) == 2
 
 
 @pytest.mark.parametrize(
@@ -110,7 +110,7 @@ async def test_a_controller_that_cannot_be_asked_is_asked_again() -> None:
 def test_with_two_replicas_the_clusters_minimum_holds(
     replica_count: int, min_isr: int, expected: str | None
 ) -> None:
-    settings = settings_of(TRANSACTIONS, replica_count, min_isr)
+    settings = settings_of(TRANSACTIONS_TOPIC, replica_count, min_isr)
     assert settings.get("min.insync.replicas") == expected
 
 
@@ -118,22 +118,22 @@ def test_with_two_replicas_the_clusters_minimum_holds(
 @in_loop
 async def test_a_replica_that_is_being_added_does_not_raise_the_minimum(target, min_isr_after):
     cluster = OldCluster()
-    cluster.topic(TRANSACTIONS, [1, 2], configs=settings_of(TRANSACTIONS, 2))
+    cluster.topic(TRANSACTIONS_TOPIC, [1, 2], configs=settings_of(TRANSACTIONS_TOPIC, 2))
     move = pb.Reassignment(
-        partition=pb.PartitionName(topic=TRANSACTIONS, index=0),
+        partition=pb.PartitionName(topic=TRANSACTIONS_TOPIC, index=0),
         target=pb.ReplicaAssignment(replicas=target),
     )
     command = pb.ReassignPartitions(partitions=[move], replication_factor_may_change=True)
     cluster.do(reassign_partitions=command)
-    assert cluster.partition(TRANSACTIONS).adding_replicas == (3,)
+    assert cluster.partition(TRANSACTIONS_TOPIC).adding_replicas == (3,)
     settings = TopicSettings(1, cluster, cluster)
-    await settings.complete(TRANSACTIONS)
-    assert cluster.state.min_insync_replicas(TRANSACTIONS) == 1
-    cluster.set_isr(1, 2, 3, name=TRANSACTIONS)
-    await settings.complete(TRANSACTIONS)
-    assert cluster.state.min_insync_replicas(TRANSACTIONS) == min_isr_after
+    await settings.complete(TRANSACTIONS_TOPIC)
+    assert cluster.state.min_insync_replicas(TRANSACTIONS_TOPIC) == 1
+    cluster.set_isr(1, 2, 3, name=TRANSACTIONS_TOPIC)
+    await settings.complete(TRANSACTIONS_TOPIC)
+    assert cluster.state.min_insync_replicas(TRANSACTIONS_TOPIC) == min_isr_after
 
 
-@pytest.mark.parametrize("name", [OFFSETS, TRANSACTIONS])
+@pytest.mark.parametrize("name", [OFFSETS_TOPIC, TRANSACTIONS_TOPIC])
 def test_the_controller_accepts_the_settings(name: str) -> None:
     assert topic_configs_fault(settings_of(name, 3)) is None

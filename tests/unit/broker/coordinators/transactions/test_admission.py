@@ -12,13 +12,13 @@ import pytest
 from broker.coordinators.transactions.admission import (
     ATTEMPTS_MAX,
     WAITING_BATCHES_MAX,
-    Admissions,
-    AdmittingPartition,
     BatchOrigin,
+    TransactionVerifier,
+    VerifyingPartition,
     producer_error_code,
 )
 from broker.coordinators.transactions.interfaces import TopicPartition
-from broker.replication.interfaces import Admission, Appended
+from broker.replication.interfaces import Appended, TransactionVerification
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.in_loop import in_loop
 
@@ -33,7 +33,7 @@ class FakePartition:
         self.is_open = False
         self.leader_epoch = 3
         self.batches: list[bytes] = []
-        self.pending: set[Admission] = set()
+        self.pending: set[TransactionVerification] = set()
         self.admissions = self  # has `is_admitted` and `end`
         self.error: ProtocolError | None = None
         self.producers: dict[int, object] = {}
@@ -56,16 +56,20 @@ class FakePartition:
         self.producers[ORIGIN.producer_id] = SimpleNamespace(producer_epoch=-1)
         return Appended(len(self.batches), len(self.batches), -1, 0, self.leader_epoch, False)
 
-    def begin_admission(self, producer_id: int, producer_epoch: int) -> Admission | None:
+    def begin_admission(
+        self, producer_id: int, producer_epoch: int
+    ) -> TransactionVerification | None:
         if self.is_open:
             return None
-        self.pending.add(admission := Admission(producer_id, producer_epoch, self.leader_epoch))
+        self.pending.add(
+            admission := TransactionVerification(producer_id, producer_epoch, self.leader_epoch)
+        )
         return admission
 
-    def is_admitted(self, admission: Admission) -> bool:
+    def is_admitted(self, admission: TransactionVerification) -> bool:
         return admission.is_valid
 
-    def end(self, admission: Admission) -> None:
+    def end(self, admission: TransactionVerification) -> None:
         self.pending.discard(admission)
 
 
@@ -96,14 +100,14 @@ class FakeGate:
 class AdmittingLeader:
     def __init__(self, *, verifies: bool = True) -> None:
         self.partition, self.gate = FakePartition(), FakeGate()
-        self.admissions = Admissions(self.gate, verifies=verifies)
+        self.admissions = TransactionVerifier(self.gate, verifies=verifies)
 
     def marker_comes(self) -> None:
         for admission in self.partition.pending:
             admission.is_valid = False
 
     def append(self, batch: bytes, origin: BatchOrigin = ORIGIN, sequence: int = 0) -> Any:
-        partition = cast(AdmittingPartition, self.partition)
+        partition = cast(VerifyingPartition, self.partition)
         return self.admissions.append(partition, memoryview(bytearray(batch)), origin, sequence)
 
 

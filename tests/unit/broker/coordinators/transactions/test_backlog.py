@@ -73,7 +73,7 @@ async def test_an_offline_partition_neither_stops_nor_slows_other_transactions(
     await commit(cluster, "healthy")
     await asyncio.sleep(0.1)
     assert cluster.markers == [("a", True)]
-    assert not cluster.coordinator.runtime.machines()[0].has_unclaimed
+    assert not cluster.coordinator.runtime.machines()[0].has_unclaimed_prepared
     cluster.set_leaders("b", 1)
     await asyncio.sleep(3)
     assert len(cluster.markers) == 51

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from broker.coordinators.transactions import waiting_requests
-from broker.coordinators.transactions.admission import Admissions, BatchOrigin
+from broker.coordinators.transactions.admission import BatchOrigin, TransactionVerifier
 from broker.coordinators.transactions.channel import TransactionChannel
 from broker.coordinators.transactions.records import TRANSACTION_VERSION_2
 from broker.coordinators.transactions.service import TransactionService
@@ -50,7 +50,7 @@ class Producer:
         cluster.write_markers = self._write_markers
         channel = TransactionChannel(2, "c", None, None)
         channel.coordinator, channel._call = self.coordinator, self._call
-        self.admissions = Admissions(channel, verifies=True)
+        self.admissions = TransactionVerifier(channel, verifies=True)
 
     async def _call(self, broker_id: int, call: Callable[[Any], Any]) -> Any:
         service = TransactionService(broker_id, "c", None, self.coordinator)

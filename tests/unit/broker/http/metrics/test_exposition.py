@@ -20,11 +20,11 @@ from broker.http.metrics.exposition import (
 )
 from broker.http.metrics.families import (
     Family,
-    LongFamily,
+    HighCardinalityFamily,
     Registry,
+    add_duration_histograms,
+    add_samples,
     label_text,
-    with_durations,
-    with_series,
 )
 from storage.process.measures import DurationHistogram
 
@@ -37,11 +37,13 @@ def families() -> list[Family]:
     gauge = GaugeMetricFamily("a_bytes", 'An "a" \\\n of users.', labels=["name", "other"])
     histogram = HistogramMetricFamily("c_seconds", "A c.", labels=["api"])
     return [
-        with_series(gauge, [((USERS_TEXT, 1), 2), (("y", "é"), 0.5)]),
+        add_samples(gauge, [((USERS_TEXT, 1), 2), (("y", "é"), 0.5)]),
         CounterMetricFamily("b", "A b.", 7),
-        with_durations(histogram, [((api,), DurationHistogram()) for api in ("Fetch", "Produce")]),
+        add_duration_histograms(
+            histogram, [((api,), DurationHistogram()) for api in ("Fetch", "Produce")]
+        ),
         GaugeMetricFamily("d", "A d without series.", labels=["name"]),
-        with_series(
+        add_samples(
             CounterMetricFamily("e", "Many.", labels=["n"]), [([n], n) for n in range(MANY)]
         ),
     ]
@@ -65,7 +67,7 @@ def test_a_long_family_reads_like_one_of_the_library(encode: Encoder) -> None:
     ):
         series = [((USERS_TEXT, str(index)), number) for index, number in enumerate(numbers)]
         samples = [(label_text(("b", b), ("a", a)), number) for (a, b), number in series]
-        long = LongFamily(kind("x_seconds", "An x."), (sample for sample in samples))
+        long = HighCardinalityFamily(kind("x_seconds", "An x."), (sample for sample in samples))
         short = kind("x_seconds", "An x.", labels=["a", "b"])
         for labels, number in series:
             short.add_metric(labels, number)
@@ -89,13 +91,13 @@ def test_a_place_to_pause_is_an_empty_piece() -> None:
 
 def test_a_piece_has_few_lines() -> None:
     series = [([number], number) for number in range(MANY)]
-    short = with_series(GaugeMetricFamily("a", "An a.", labels=["n"]), series)
+    short = add_samples(GaugeMetricFamily("a", "An a.", labels=["n"]), series)
     made = list(encode_in_pieces([short], generate_latest))
     assert [piece.count(b"\na{") + piece.startswith(b"a{") for piece in made[:-1]] == [
         *[SAMPLES_PER_PIECE] * 3,
         1,
     ]
-    long = LongFamily(
+    long = HighCardinalityFamily(
         GaugeMetricFamily("a", "An a."),
         (('n="1"', number) for number in range(2 * LONG_LINES_PER_PIECE + 1)),
     )

@@ -7,7 +7,7 @@ from prometheus_client.core import HistogramMetricFamily
 
 from broker.api.telemetry import series
 from broker.http.metrics import families
-from broker.http.metrics.families import LABEL_CACHE_SIZE, with_durations
+from broker.http.metrics.families import LABEL_CACHE_SIZE, add_duration_histograms
 from storage.process.measures import DurationHistogram
 
 
@@ -15,7 +15,7 @@ def test_a_bucket_holds_what_is_below_its_bound() -> None:
     durations = DurationHistogram()
     for nanoseconds in (0, 200_000, 2**20 - 1, 2**20, 10**12):
         durations.note(nanoseconds)
-    family = with_durations(
+    family = add_duration_histograms(
         HistogramMetricFamily("c_seconds", "A c.", labels=["api"]), [(["Fetch"], durations)]
     )
     buckets = {sample.labels["le"]: sample.value for sample in family.samples[:-2]}

@@ -10,7 +10,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from broker.http.metrics import page
 from broker.http.metrics.exposition import LONG_LINES_PER_PIECE
-from broker.http.metrics.families import Family, LongFamily
+from broker.http.metrics.families import Family, HighCardinalityFamily
 from broker.http.metrics.page import MetricsPage
 from broker.http.server import HttpRequest
 
@@ -18,7 +18,7 @@ from broker.http.server import HttpRequest
 def many() -> Iterator[Family | None]:
     yield None
     samples = ((f'n="{number}"', number) for number in range(1_000))
-    yield LongFamily(GaugeMetricFamily("many", "Many."), samples)
+    yield HighCardinalityFamily(GaugeMetricFamily("many", "Many."), samples)
 
 
 def run_turns(made: MetricsPage) -> int:

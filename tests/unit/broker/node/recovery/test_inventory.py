@@ -6,7 +6,7 @@ import struct
 
 import pytest
 
-from broker.node.recovery.inventory import Inventory, export_line, parse_lines, take_inventory
+from broker.node.recovery.inventory import Inventory, export_line, parse_lines, read_inventory
 from broker.node.recovery.metadata_copy import COPY_NAME, PREVIOUS_NAME
 from ottla.core.errors import ConfigError
 from storage.vfs import read_file, replace_file
@@ -27,7 +27,7 @@ def vfs() -> MemoryVfs:
 
 
 def taken(vfs: MemoryVfs) -> Inventory:
-    inventory = take_inventory(vfs, ["/log"])
+    inventory = read_inventory(vfs, ["/log"])
     assert inventory is not None
     return inventory
 
@@ -68,7 +68,7 @@ def test_what_cannot_be_used_is_reported(vfs: MemoryVfs) -> None:
     replace_file(vfs, f"/log/{COPY_NAME}", content[:-9] + b"?" + content[-8:])
     replace_file(vfs, f"/log/{PREVIOUS_NAME}", content)
     vfs.unlink("/log/t-0/partition.metadata")
-    inventory = take_inventory(vfs, ["/log", "/unmounted"])
+    inventory = read_inventory(vfs, ["/log", "/unmounted"])
 
     assert inventory is not None
     assert [copy.encode() for copy in inventory.copies] == [content]

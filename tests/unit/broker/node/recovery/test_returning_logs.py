@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import itertools
 
-from broker.node.recovery.inventory import take_inventory
+from broker.node.recovery.inventory import read_inventory
 from broker.node.recovery.plan import OperatorChoices, plan_recovery
 from broker.node.recovery.returning_logs import rename_recovered_logs
 from controller.metadata.state import ClusterState
@@ -26,7 +26,7 @@ def disk() -> MemoryVfs:
 
 
 def recovered(vfs: MemoryVfs, choices: OperatorChoices | None = None) -> ClusterState:
-    inventory = take_inventory(vfs, ["/log"])
+    inventory = read_inventory(vfs, ["/log"])
     assert inventory is not None
     return plan_recovery(
         CLUSTER, [inventory], [], choices or OperatorChoices(), from_voters=False, timestamp_ms=0

@@ -10,7 +10,7 @@ from broker.replication.health.replica_health import disk_problems
 from controller.metadata.state import ClusterState
 from ottla.core.identifiers import NIL_UUID
 from storage.directories.directory import LogDirectory, StopState
-from storage.errors import is_shortage
+from storage.errors import is_resource_shortage
 from storage.vfs import OpenMode, OsVfs, real
 
 
@@ -41,4 +41,4 @@ def test_the_finding_names_the_file_and_advises_a_new_disk_only_for_its_fault(
 
 
 def test_a_write_that_lacks_memory_is_still_not_retried(tmp_path, monkeypatch):
-    assert not is_shortage(failed_write(tmp_path / "0.log", monkeypatch, errno.ENOMEM))
+    assert not is_resource_shortage(failed_write(tmp_path / "0.log", monkeypatch, errno.ENOMEM))

@@ -16,7 +16,7 @@ class Checked(Brokers):
         super().__init__()
         self.examined = []
         checks = PeriodicChecks(self.all[1], self.examined.extend, self.hosts[1].clock, 30_000)
-        self.hosts[1].due_checks = checks.changed
+        self.hosts[1].replicas_due_for_check = checks.changed
         self.task = asyncio.create_task(checks.run())
 
     async def pass_seconds(self, seconds: int) -> None:

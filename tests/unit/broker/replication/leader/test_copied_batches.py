@@ -3,10 +3,10 @@ from __future__ import annotations
 import pytest
 
 from broker.replication.leader.copied_batches import (
-    RUN_BYTES_MIN,
+    BULK_APPEND_BYTES_MIN,
     abort_open_transactions,
     append_mirrored,
-    begin_at,
+    start_log_at,
 )
 from ottla.core.errors import ProtocolError
 from ottla.record.build import build_batch
@@ -23,7 +23,7 @@ def copy(partition, value=b"a", **fields):
 
 def test_followers_begin_with_their_leader_and_a_commit_waits_for_them():
     brokers = Brokers()
-    begin_at(brokers.leader, 1 << 40)
+    start_log_at(brokers.leader, 1 << 40)
     copy(brokers.leader)
     assert brokers.leader.high_watermark == 1 << 40
     brokers.talk()
@@ -57,7 +57,7 @@ def test_a_long_run_of_copied_batches_reaches_the_followers_with_its_producer():
     for offset in range(300):
         fields = {"producer_id": 5, "producer_epoch": 0, "base_sequence": offset}
         batches += build_batch([(None, b"a", (), 1)], base_offset=offset, leader_epoch=0, **fields)
-    assert len(batches) > RUN_BYTES_MIN
+    assert len(batches) > BULK_APPEND_BYTES_MIN
     append_mirrored(brokers.leader, batches, 300)
     brokers.talk()
     assert brokers.leader.high_watermark == 300

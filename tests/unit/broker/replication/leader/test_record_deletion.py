@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from broker.replication.group_commit import LogStartCommit
-from broker.replication.leader.record_deletion import HIGH_WATERMARK, delete_before
+from broker.replication.leader.record_deletion import DELETE_TO_HIGH_WATERMARK, delete_before
 from broker.replication.partition import Partition
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
@@ -39,12 +39,12 @@ def pair_of(count: int) -> Pair:
     return pair
 
 
-@pytest.mark.parametrize("offset", [2, HIGH_WATERMARK])
+@pytest.mark.parametrize("offset", [2, DELETE_TO_HIGH_WATERMARK])
 def test_done_once_every_replica_has_saved_it(offset: int) -> None:
     async def story() -> None:
         pair = pair_of(3)
         future = delete_before(pair.leader, offset)
-        wanted = 3 if offset == HIGH_WATERMARK else 2
+        wanted = 3 if offset == DELETE_TO_HIGH_WATERMARK else 2
         assert pair.leader.log_start_offset == wanted
         assert pair.leader_host.log_starts == [pair.leader]
         save(pair.leader)

@@ -11,7 +11,7 @@ from broker.replication.state.disk_delay import (
     LEAVE_ISR_AFTER_MS,
     RECOVERY_MS_MIN,
     SAMPLE_MS,
-    STUCK_SAMPLES,
+    SAMPLES_UNTIL_STUCK,
     DelayHistory,
     DiskDelay,
 )
@@ -206,7 +206,7 @@ def test_a_pause_of_the_process_is_forgotten_at_once() -> None:
 
 def test_only_one_endless_operation_makes_a_disk_stuck() -> None:
     busy, frozen = DelayHistory(), DelayHistory()
-    for number in range(1, STUCK_SAMPLES + 1):
+    for number in range(1, SAMPLES_UNTIL_STUCK + 1):
         busy.on_sample(700, 300)
         frozen.on_sample(0, number * SAMPLE_MS)
     assert (busy.is_stuck, frozen.is_stuck) == (False, True)

@@ -47,7 +47,7 @@ def machine_of(
 
 
 def append(machine: PartitionMachine, end: int, now_ms: int = 0) -> Sequence[Effect]:
-    return machine.on_local_end(end, end, now_ms)
+    return machine.on_leader_log_end(end, end, now_ms)
 
 
 def subscribe_all(machine: PartitionMachine, end: int = 0) -> None:
@@ -133,8 +133,8 @@ def test_min_isr_above_the_replication_factor_asks_for_all_replicas() -> None:
 
 def test_durable_leader_counts_only_what_is_synced() -> None:
     machine = machine_of(PartitionView(1, 5, 10, (1,), (1,)))
-    assert machine.on_local_end(5, 0, 0) == []
-    assert machine.on_local_end(5, 3, 0) == [HighWatermarkMoved(3)]
+    assert machine.on_leader_log_end(5, 0, 0) == []
+    assert machine.on_leader_log_end(5, 3, 0) == [HighWatermarkMoved(3)]
 
 
 def test_durable_follower_counts_from_its_first_acknowledgement() -> None:

@@ -9,7 +9,12 @@ from broker.server.settings.check import validate
 from broker.server.settings.effect import no_effect_warnings
 from broker.server.settings.loading import load_node_settings
 from broker.settings.declared import declared_settings, is_settings_class, typed_fields
-from storage.process.setting_fields import OAUTH_LISTENER, SASL_LISTENER, SECTION, TLS_LISTENER
+from storage.process.setting_fields import (
+    OAUTH_LISTENER,
+    SASL_LISTENER,
+    SECTION_METADATA_KEY,
+    TLS_LISTENER,
+)
 from tests.support.broker.node_settings import CLUSTER_ID
 
 SASL = "SASL_PLAINTEXT://127.0.0.1:9092"
@@ -101,7 +106,7 @@ def test_a_broker_uses_only_the_sizes_of_new_topics_that_it_was_given() -> None:
 
 def test_every_class_names_its_role_and_every_need_exists() -> None:
     for field, hint in typed_fields(NodeSettings):
-        assert not is_settings_class(hint) or SECTION in field.metadata, field.name
+        assert not is_settings_class(hint) or SECTION_METADATA_KEY in field.metadata, field.name
     specs = declared_settings(NodeSettings)
     for name, spec in specs.items():
         assert spec.needs in {"", TLS_LISTENER, SASL_LISTENER, OAUTH_LISTENER, *specs} - {name}

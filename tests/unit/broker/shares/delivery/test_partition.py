@@ -96,7 +96,7 @@ async def test_a_record_is_archived_only_after_its_dead_letter_also_by_the_next_
     assert broker.stored.batches[0] == (0, 0, DeliveryState.ARCHIVING, 1)
     lead(broker.replicas[0], 1, 1)
     assert await worker.take() == []
-    await broker.advance(partition.IDLE_MS, times=3)
+    await broker.advance(partition.UNLOAD_AFTER_IDLE_MS, times=3)
     assert broker.letters.begun == [(0, 0, 1, DeadLetterCause.REJECTED)] * 2
     broker.letters.commit.set()
     await turns()
@@ -119,13 +119,13 @@ async def test_more_dead_letters_than_one_step_allows_are_all_written():
 
 @in_loop
 async def test_an_idle_partition_is_unloaded_after_its_last_lock_and_keeps_its_counts():
-    broker = ShareBroker(lock_duration_ms=4 * partition.IDLE_MS)
+    broker = ShareBroker(lock_duration_ms=4 * partition.UNLOAD_AFTER_IDLE_MS)
     broker.produce(1)
     worker = Worker(broker)
     await worker.take()
-    await broker.advance(partition.IDLE_MS, times=3)
+    await broker.advance(partition.UNLOAD_AFTER_IDLE_MS, times=3)
     assert broker.leader.partitions.by_group
-    await broker.advance(partition.IDLE_MS, times=3)
+    await broker.advance(partition.UNLOAD_AFTER_IDLE_MS, times=3)
     assert not broker.leader.partitions.by_group
     assert asyncio.all_tasks() == {asyncio.current_task()}
     assert await worker.take() == [(0, 0, 2)]
@@ -139,5 +139,5 @@ async def test_loaded_partitions_and_their_counts_are_bounded(monkeypatch: pytes
     broker = ShareBroker(partitions=2)
     assert "limit of 1" in partitions_of(await Worker(broker).fetch())[0].error_message
     assert broker.leader.partitions.counts
-    await broker.advance(partition.IDLE_MS, times=2)
+    await broker.advance(partition.UNLOAD_AFTER_IDLE_MS, times=2)
     assert not broker.leader.partitions.counts

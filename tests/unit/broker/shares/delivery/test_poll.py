@@ -9,7 +9,7 @@ from broker.shares.delivery import poll
 from broker.shares.delivery.acknowledgements import (
     AcknowledgeType,
 )
-from broker.shares.delivery.partition import IDLE_MS, SharePartition
+from broker.shares.delivery.partition import UNLOAD_AFTER_IDLE_MS, SharePartition
 from ottla.protocol.messages.share_fetch_request import ForgottenTopic
 from tests.support.broker.authorizer import Refusing
 from tests.support.in_loop import in_loop, turns
@@ -53,7 +53,7 @@ async def fetch_after_a_silence():
     broker = ShareBroker(partitions=3)
     worker = Worker(broker)
     await worker.take()
-    await broker.advance(2 * poll.FETCH_GAP_MS)
+    await broker.advance(2 * poll.RECONFIRM_AFTER_FETCH_GAP_MS)
     broker.produce(1)
     broker.produce(1, index=1)
     broker.states.holds = True
@@ -82,7 +82,7 @@ async def test_a_slow_coordinator_delays_the_other_partitions_only_briefly():
     assert served_partitions(response) == [0]
 
 
-@pytest.mark.parametrize("pause_ms", [0, 2 * poll.FETCH_GAP_MS])
+@pytest.mark.parametrize("pause_ms", [0, 2 * poll.RECONFIRM_AFTER_FETCH_GAP_MS])
 @in_loop
 async def test_a_busy_partition_does_not_starve_another(pause_ms: int):
     broker = ShareBroker(partitions=2)
@@ -214,8 +214,8 @@ async def test_an_idle_partition_reports_a_revoked_right():
 @in_loop
 async def test_a_long_wait_keeps_an_idle_partition_loaded_and_ends_when_it_closes():
     broker = ShareBroker()
-    waiting = await (await idle_worker(broker)).fetch(max_wait_ms=9 * IDLE_MS)
-    await broker.advance(IDLE_MS, times=4)
+    waiting = await (await idle_worker(broker)).fetch(max_wait_ms=9 * UNLOAD_AFTER_IDLE_MS)
+    await broker.advance(UNLOAD_AFTER_IDLE_MS, times=4)
     assert not waiting.done()
     broker.leader.partitions.close()
     await turns()
@@ -229,7 +229,7 @@ async def test_a_member_that_never_pauses_finds_a_reset_of_an_idle_partition():
     worker = await idle_worker(broker)
     broker.states.initialize(broker.keys[0], 1, 0)
     received = []
-    for _ in range(poll.CONFIRMED_MS_MAX // 900 + 3):
+    for _ in range(poll.CONFIRMATION_VALID_MS_MAX // 900 + 3):
         await broker.advance(900)
         received += await worker.take(topics=[])
     assert received == [(0, 0, 1)]

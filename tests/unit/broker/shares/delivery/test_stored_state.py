@@ -54,7 +54,9 @@ async def test_a_write_with_an_unknown_outcome_is_repeated(is_stored: bool):
     await broker.states.end_write(is_stored=is_stored, is_confirmed=False)
     assert errors(response) == {"COORDINATOR_NOT_AVAILABLE"}
     assert await worker.take() == []
-    await broker.advance(partition.IDLE_MS, times=3)  # it is not unloaded with unstored changes
+    await broker.advance(
+        partition.UNLOAD_AFTER_IDLE_MS, times=3
+    )  # it is not unloaded with unstored changes
     broker.states.holds = False
     await broker.states.end_write()
     assert await worker.take() == [(0, 0, 2)]
@@ -91,10 +93,10 @@ async def test_a_reset_takes_effect_although_the_state_is_loaded(comeback: str, 
     if comeback == "new session":
         worker = Worker(broker, "b")
     elif comeback == "after a pause":
-        await broker.advance(poll.FETCH_GAP_MS)
+        await broker.advance(poll.RECONFIRM_AFTER_FETCH_GAP_MS)
     else:
-        await worker.fetch(max_wait_ms=poll.CONFIRMED_MS_MAX)
-        await broker.advance(poll.CONFIRMED_MS_MAX)
+        await worker.fetch(max_wait_ms=poll.CONFIRMATION_VALID_MS_MAX)
+        await broker.advance(poll.CONFIRMATION_VALID_MS_MAX)
     broker.produce(1)
     assert await worker.take() == [(2, 5, 1)]
 

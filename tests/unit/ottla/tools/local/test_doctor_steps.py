@@ -9,7 +9,7 @@ from ottla.core.health.steps import Action
 from ottla.core.health.unseen import Reason, UncheckedPart
 from ottla.tools.local.checklist import UNCLEAN, with_checklist
 from ottla.tools.local.doctor import (
-    SOME_TOPICS,
+    HIDDEN_TOPICS_LABEL,
     AddressFacts,
     BrokerPlace,
     ClusterFacts,
@@ -107,7 +107,7 @@ def test_a_dead_broker_can_be_removed_if_its_replicas_can_move():
         {"partitions": [PartitionFacts("t", 0, 1, (1, 2, 3), (1, 2))]},
         {"partitions": [PartitionFacts("t", 0, None, (3,), ())]},
         {"settings": {2: {"ottla.broker.drained": "true"}}},
-        {"unseen": [UncheckedPart(SOME_TOPICS, Reason.RIGHTS)]},
+        {"unseen": [UncheckedPart(HIDDEN_TOPICS_LABEL, Reason.RIGHTS)]},
         {"has_goals": False},
     ],
     ids=["replication factor", "only copy", "drained", "hidden topics", "old level"],

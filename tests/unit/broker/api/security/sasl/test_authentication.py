@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from broker.api.security.sasl.authentication import Authentication, SaslListener, State
-from broker.api.security.sasl.exchange import AuthenticationFailed, Proof
+from broker.api.security.sasl.exchange import AuthenticationFailed, VerifiedIdentity
 from broker.api.security.sasl.mechanisms import Mechanisms
 from broker.api.security.sasl.settings import SaslSettings
 from broker.api.security.session import Session
@@ -15,7 +15,7 @@ from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from tests.support.security.sasl import credentials
 
-ALICE = Proof("User:alice")
+ALICE = VerifiedIdentity("User:alice")
 
 
 def authentication(**settings: Any) -> tuple[Authentication, Session]:
@@ -46,7 +46,10 @@ def test_the_session_ends_with_the_credential_or_the_limit_whichever_is_first() 
     ]:
         sasl, session = authentication(reauth_ms_max=limit_ms)
         sasl.on_handshake("PLAIN", 1, 7)
-        assert sasl.on_proof(Proof("User:a", b"", expires_ms), 7, 10_000) == lifetime_ms
+        assert (
+            sasl.on_identity_verified(VerifiedIdentity("User:a", b"", expires_ms), 7, 10_000)
+            == lifetime_ms
+        )
         has_end = bool(limit_ms or expires_ms)
         assert session.expires_ms == (7 + lifetime_ms if has_end else None)
         assert (sasl.refusal(ApiKey.PRODUCE, 7 + lifetime_ms) is not None) is has_end
@@ -57,14 +60,14 @@ def test_a_session_knows_whether_it_began_with_a_delegation_token() -> None:
     for by_token in (False, True):
         sasl, session = authentication()
         sasl.on_handshake("SCRAM-SHA-512", 1, 0)
-        sasl.on_proof(Proof("User:a", by_token=by_token), 0, 0)
+        sasl.on_identity_verified(VerifiedIdentity("User:a", by_token=by_token), 0, 0)
         assert session.by_token is by_token
 
 
 def test_a_session_without_an_end_is_not_renewed() -> None:
     sasl, _ = authentication()
     sasl.on_handshake("PLAIN", 1, 0)
-    sasl.on_proof(ALICE, 0, 0)
+    sasl.on_identity_verified(ALICE, 0, 0)
     assert sasl.on_handshake("PLAIN", 1, 5_000) is ErrorCode.ILLEGAL_SASL_STATE
     assert sasl.state is State.AUTHENTICATED
 
@@ -72,7 +75,7 @@ def test_a_session_without_an_end_is_not_renewed() -> None:
 def test_while_a_client_authenticates_again_it_may_do_nothing_else() -> None:
     sasl, session = authentication(reauth_ms_max=2_000)
     sasl.on_handshake("PLAIN", 1, 0)
-    sasl.on_proof(ALICE, 0, 0)
+    sasl.on_identity_verified(ALICE, 0, 0)
     assert sasl.on_handshake("PLAIN", 1, 1_000) is ErrorCode.NONE
     assert session.principal == "User:alice"
     assert sasl.refusal(ApiKey.PRODUCE, 1_000) is not None
@@ -90,14 +93,14 @@ def test_neither_the_mechanism_nor_the_user_of_a_connection_changes(
 ) -> None:
     sasl, session = authentication(reauth_ms_max=2_000)
     sasl.on_handshake("PLAIN", 1, 0)
-    sasl.on_proof(ALICE, 0, 0)
+    sasl.on_identity_verified(ALICE, 0, 0)
     sasl.on_handshake(mechanism, 1, 1_000)
     with pytest.raises(AuthenticationFailed, match=message):
-        sasl.on_proof(Proof(principal), 1_000, 0)
+        sasl.on_identity_verified(VerifiedIdentity(principal), 1_000, 0)
     assert (session.principal, session.mechanism) == ("User:alice", "PLAIN")
 
 
 def test_a_reported_lifetime_fits_the_nanoseconds_of_a_client() -> None:
     sasl, _ = authentication(reauth_ms_max=2**63 - 1)
     sasl.on_handshake("PLAIN", 1, 0)
-    assert 0 < sasl.on_proof(ALICE, 0, 0) * 10**6 < 2**62
+    assert 0 < sasl.on_identity_verified(ALICE, 0, 0) * 10**6 < 2**62

@@ -2,14 +2,14 @@
 
 import pytest
 
-from broker.api.security.sasl.claims import GROUPS_MAX, proof_of
+from broker.api.security.sasl.claims import GROUPS_MAX, identity_from_claims
 from broker.api.security.sasl.exchange import AuthenticationFailed
 from broker.api.security.sasl.settings import OAuthSettings
 
 
 def proof(claims, *paths, **settings):
     settings = OAuthSettings(groups_claims=paths, **settings)
-    return proof_of({"sub": "alice", "exp": 1, **claims}, settings)
+    return identity_from_claims({"sub": "alice", "exp": 1, **claims}, settings)
 
 
 @pytest.mark.parametrize(
@@ -96,8 +96,8 @@ def test_an_address_names_a_user_as_far_as_it_is_verified(
     for is_required, is_admitted in ((False, by_default), (True, if_required)):
         settings = OAuthSettings(name_claim=name_claim, requires_verified_email=is_required)
         if is_admitted:
-            assert proof_of(claims, settings).principal == f"User:{claims[name_claim]}"
+            assert identity_from_claims(claims, settings).principal == f"User:{claims[name_claim]}"
         else:
             with pytest.raises(AuthenticationFailed) as refusal:
-                proof_of(claims, settings)
+                identity_from_claims(claims, settings)
             assert "verified" in refusal.value.cause

@@ -12,7 +12,7 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from broker.api.security.sasl.exchange import AuthenticationFailed, Proof
+from broker.api.security.sasl.exchange import AuthenticationFailed, VerifiedIdentity
 from broker.api.security.sasl.key_sets import parse_keys
 from broker.api.security.sasl.oauthbearer import BearerTokenValidator, OAuthBearerExchange
 from broker.api.security.sasl.settings import OAuthSettings
@@ -28,7 +28,7 @@ from tests.support.security.identity_provider import (
 PROVIDER = IdentityProvider()
 
 
-def check(token: bytes, provider: IdentityProvider = PROVIDER, **settings: Any) -> Proof:
+def check(token: bytes, provider: IdentityProvider = PROVIDER, **settings: Any) -> VerifiedIdentity:
     return asyncio.run(OAuthBearerExchange(issuer_of(provider.key_set(), **settings)).step(token))
 
 
@@ -50,7 +50,7 @@ def test_a_signed_token_proves_its_subject_until_it_expires(
     provider = IdentityProvider(key_id, algorithm)
     expires_s = int(time.time()) + 99
     proof = check(message(provider.token(exp=expires_s, iat=7)), provider, clock_skew_seconds=5)
-    assert proof == Proof(
+    assert proof == VerifiedIdentity(
         "User:alice", expires_timestamp_ms=(expires_s + 5) * 1000, issued_timestamp_ms=7_000
     )
     other = check(message(provider.token(email="a@b.c")), provider, name_claim="email")
@@ -126,7 +126,7 @@ def test_keys_may_share_an_id(order: int, headers: dict[str, str] | None) -> Non
     tokens = issuer_of(json.dumps({"keys": entries[::order]}).encode())
     claims = jwt.decode(PROVIDER.token(), options={"verify_signature": False})
 
-    def step(key: Any, name: str) -> Proof:
+    def step(key: Any, name: str) -> VerifiedIdentity:
         token = message(jwt.encode(claims, key, name, headers))
         return asyncio.run(OAuthBearerExchange(tokens).step(token))
 

@@ -7,7 +7,11 @@ import asyncio
 import pytest
 
 from broker.api.security.sasl.credentials import Credentials, KeyDeriver
-from broker.api.security.sasl.exchange import AuthenticationFailed, AuthenticationUnavailable, Proof
+from broker.api.security.sasl.exchange import (
+    AuthenticationFailed,
+    AuthenticationUnavailable,
+    VerifiedIdentity,
+)
 from broker.api.security.sasl.plain import PlainExchange
 from broker.control.metadata_cache import MetadataCache
 from ottla.core.security.scram import ScramMechanism
@@ -18,7 +22,7 @@ def check(
     token: bytes,
     cache: MetadataCache | None = None,
     derivations: KeyDeriver | None = None,
-) -> Proof:
+) -> VerifiedIdentity:
     known = Credentials(metadata({"alice": "secret"}) if cache is None else cache)
     return asyncio.run(PlainExchange(known, derivations or KeyDeriver()).step(token))
 
@@ -26,8 +30,8 @@ def check(
 @pytest.mark.parametrize("mechanism", ScramMechanism)
 def test_a_password_is_checked_against_either_credential(mechanism: ScramMechanism) -> None:
     cache = metadata({"alice": "sécret 🙂"}, mechanism)
-    assert check("\0alice\0sécret 🙂".encode(), cache) == Proof("User:alice")
-    assert check("alice\0alice\0sécret 🙂".encode(), cache) == Proof("User:alice")
+    assert check("\0alice\0sécret 🙂".encode(), cache) == VerifiedIdentity("User:alice")
+    assert check("alice\0alice\0sécret 🙂".encode(), cache) == VerifiedIdentity("User:alice")
 
 
 def test_an_unknown_user_sees_what_a_wrong_password_sees() -> None:

@@ -15,7 +15,7 @@ from broker.api.security.sasl.exchange import (
     AuthenticationFailed,
     AuthenticationUnavailable,
     Challenge,
-    Proof,
+    VerifiedIdentity,
 )
 from broker.api.security.sasl.scram import ScramExchange
 from broker.control.metadata_cache import MetadataCache
@@ -51,7 +51,7 @@ async def with_header(
     before_nonce: str = "",
     after_nonce: str = "",
     proof_bytes: int = 32,
-) -> Challenge | Proof:
+) -> Challenge | VerifiedIdentity:
     """An exchange by hand, since scramp sends no authorization id."""
     exchange = ScramExchange(SHA_256, credentials({name: "secret"}))
     first = f"n={name.replace(',', '=2C')},r=abc"
@@ -78,7 +78,9 @@ async def with_header(
     ids=str,
 )
 def test_the_right_password_does_not_excuse_a_wrong_last_message(fault: dict) -> None:
-    assert isinstance(asyncio.run(with_header("a", "n,,", "n,,", after_nonce=",x=optional")), Proof)
+    assert isinstance(
+        asyncio.run(with_header("a", "n,,", "n,,", after_nonce=",x=optional")), VerifiedIdentity
+    )
     with pytest.raises(AuthenticationFailed, match="invalid credentials"):
         asyncio.run(with_header("a", "n,,", "n,,", **fault))
 
@@ -95,7 +97,7 @@ def test_an_exchange_cannot_begin_again() -> None:
 )
 def test_an_authorization_id_must_equal_the_user(name: str, header: str) -> None:
     proof = asyncio.run(with_header(name, header, header))
-    assert isinstance(proof, Proof)
+    assert isinstance(proof, VerifiedIdentity)
     assert proof.principal == f"User:{name}"
     with pytest.raises(AuthenticationFailed, match="authorization id that is different"):
         asyncio.run(with_header(name, "n,a=bob,", "n,a=bob,"))
@@ -200,7 +202,7 @@ class OneToken:
         return TokenCredential(credential(mechanism, "its-hmac"), "User:alice", 99)
 
 
-def by_token(token_id: str, secret: str) -> Proof:
+def by_token(token_id: str, secret: str) -> VerifiedIdentity:
     return converse(
         ScramExchange(SHA_512, credentials({"t-1": "its-hmac"}, OneToken())),
         scram_client(SHA_512, token_id, secret),

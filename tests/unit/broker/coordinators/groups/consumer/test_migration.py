@@ -13,7 +13,7 @@ from broker.coordinators.groups.consumer.requests import ConsumerHeartbeatResult
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.requests import JoinResult, LeavingMember, SyncResult
 from broker.coordinators.groups.settings import GroupSettings
-from broker.coordinators.runtime.machine import Ticket
+from broker.coordinators.runtime.machine import RequestTicket
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.consumer_protocol_assignment import ConsumerProtocolAssignment
 from ottla.protocol.messages.consumer_protocol_subscription import ConsumerProtocolSubscription
@@ -57,7 +57,7 @@ class Mixed(ConsumerDriver):
         assert joined.leader_id != joined.member_id
         return joined.generation, self.given(self.sync(member_id, joined.generation))
 
-    def given(self, ticket: Ticket) -> set[int]:
+    def given(self, ticket: RequestTicket) -> set[int]:
         synced = self.response(ticket)
         assert isinstance(synced, SyncResult), synced
         return {index for _, index in read_assignment(synced.assignment)}
