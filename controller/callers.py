@@ -109,8 +109,8 @@ def check_session(broker_id: int, caller: Caller) -> None:
 class RefusalLog:
     """Logs why callers are refused. Any thread may use it.
 
-    Each fault is logged at most once in WARNING_INTERVAL_SECONDS, so that unknown callers can fill neither the
-    log nor the memory.
+    Each fault is logged at most once in WARNING_INTERVAL_SECONDS, so that unknown callers can fill
+    neither the log nor the memory.
     """
 
     def __init__(

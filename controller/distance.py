@@ -3,8 +3,8 @@
 A saturated link drops packets, including heartbeats. TCP retransmits a packet after about two round
 trips, and doubles that time after each further loss. A connection over a long or saturated link is
 therefore sometimes silent for seconds, although both ends are healthy. The adaptive time-outs of
-`PeerDelayEstimator` (timeouts.py) cannot learn this, because the first such silence already exceeds the
-time-out.
+`PeerDelayEstimator` (timeouts.py) cannot learn this, because the first such silence already exceeds
+the time-out.
 
 So a peer is treated as failed only after it has been silent for at least `silence_ms_min()`. The
 value comes from the round trips that the kernel measures, which a busy or stuck process does not

@@ -18,7 +18,8 @@ from ottla.core.health.steps import Action, Step, command_step, manual_step
 
 FAILURES_BEFORE_REPORT: Final = 3
 REPORT_AFTER_MS: Final = 60_000
-"""Work is reported this long after the first of at least FAILURES_BEFORE_REPORT failures in a row."""
+"""Work is reported this long after the first of at least FAILURES_BEFORE_REPORT failures in a row.
+"""
 FORGET_AFTER_MS: Final = 3_600_000
 """A failure is forgotten if no retry has followed this long after the retry was due.
 

@@ -6,8 +6,8 @@
     tags       nothing                  after each structure; 0 if there are none
 
 A reader receives a position, and returns the value and the position after it. It raises one of
-`FAST_DECODE_ERRORS` for a null, a malformed value, or a value beyond the limits of the direct codecs.
-The generated codec then decodes the request.
+`FAST_DECODE_ERRORS` for a null, a malformed value, or a value beyond the limits of the direct
+codecs. The generated codec then decodes the request.
 
 The *direct codecs* are the hand-written fast paths for Produce and Fetch
 (network/direct_produce.py, fetching/wire.py). The *generated codec* is the general message classes

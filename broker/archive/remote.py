@@ -174,7 +174,9 @@ class TieredLog:
             if self._is_start_offset_known:  # the archive has nothing that the log lacks
                 start_offset = log.log_start_offset
         self.log_start_offset = min(start_offset, log.log_end_offset)
-        """The start offset that clients see. It may be too low until `check_start_offset_known` passes."""
+        """The start offset that clients see. It may be too low until `check_start_offset_known`
+        passes.
+        """
 
     def check_start_offset_known(self) -> None:
         if not self._is_start_offset_known:

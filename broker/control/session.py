@@ -67,7 +67,8 @@ class MetadataReceiver:
         if len(self._records) > METADATA_RECORDS_PER_UPDATE_MAX:
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST,
-                f"the controller sent more than {METADATA_RECORDS_PER_UPDATE_MAX} records in one change",
+                f"the controller sent more than {METADATA_RECORDS_PER_UPDATE_MAX} records in one "
+                "change",
             )
         if message.more:
             return False

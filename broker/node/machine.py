@@ -95,7 +95,10 @@ def _settings_of_broker(
     if number:
         settings = override_with_values(settings, {"settings.shared": True})
     if number == 1 and node.settings.node_id >= NODE_ID_SPACING:
-        remark = f"--brokers adds multiples of {NODE_ID_SPACING} to node.id: no other node may have such an id"
+        remark = (
+            f"--brokers adds multiples of {NODE_ID_SPACING} to node.id: "
+            "no other node may have such an id"
+        )
         settings = replace(settings, remarks=(*settings.remarks, remark))
     return replace(
         node, settings=settings, sources={**node.sources, **dict.fromkeys(overrides, "--brokers")}

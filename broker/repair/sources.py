@@ -43,8 +43,8 @@ if TYPE_CHECKING:
 
 ARCHIVE_SOURCE_ID: Final = -1
 SET_ASIDE_SOURCE_ID: Final = -2
-"""ARCHIVE and SET_ASIDE_SOURCE_ID are the source ids of the archive and of all set-aside folders. Every other
-source id is a broker id.
+"""ARCHIVE and SET_ASIDE_SOURCE_ID are the source ids of the archive and of all set-aside folders.
+Every other source id is a broker id.
 """
 REPLICA_TIMEOUT_MS: Final = 10_000
 ARCHIVE_TIMEOUT_MS: Final = 60_000

@@ -333,7 +333,9 @@ class ReplicaManager:
         self._assigned.must_wait = must_wait
 
     def resume(self, replica: Partition) -> None:
-        """Let a suspended replica serve, unless the check set by `set_leader_wait_check` still objects."""
+        """Let a suspended replica serve, unless the check set by `set_leader_wait_check` still
+        objects.
+        """
         self._assigned.resume(replica)
 
     def maybe_replace_log(self, partition: Partition) -> None:

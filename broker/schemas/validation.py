@@ -119,7 +119,8 @@ class SchemaValidator:
         """Check a batch against the topic's schema rules.
 
         Returns the prepared batch. If the batch is rejected, the result's `outcome` is the error.
-        If `pace` is None, the check cannot pause, and raises WorkTooLong unless it finishes quickly.
+        If `pace` is None, the check cannot pause, and raises WorkTooLong unless it finishes
+        quickly.
 
         The error is returned and not raised, because the log first checks for duplicates. A
         producer's retry of a stored batch thus succeeds even if the schema was deleted in between.

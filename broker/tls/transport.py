@@ -171,7 +171,8 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
 
     def _deliver(self, data: memoryview) -> None:
         """Decrypt the bytes that OpenSSL still holds, and then `data`, and pass them to the
-        protocol. If the protocol pauses reading, the remaining bytes are kept in `_undelivered_bytes`.
+        protocol. If the protocol pauses reading, the remaining bytes are kept in
+        `_undelivered_bytes`.
         """
         incoming, protocol = self._incoming, self._protocol
         openssl: Any = self._tls  # the stubs lack the form of `read` that fills a buffer

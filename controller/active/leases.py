@@ -11,12 +11,13 @@ A broker with a busy event loop still responds to pings. `ping_ms` can therefore
 than `lease_ms`.
 
 Both time-outs grow if the broker or this process has recently been slow (timeouts.py), up to
-TIMEOUT_TO_LEASE_RATIO_MAX times `lease_ms`. Time in which this process itself was paused does not count,
-because messages from that time may still be unread in its sockets.
+TIMEOUT_TO_LEASE_RATIO_MAX times `lease_ms`. Time in which this process itself was paused does not
+count, because messages from that time may still be unread in its sockets.
 
 If all brokers fall silent together, the fault is probably on the controller's side. Fencing would
 shrink every ISR to one member, and no broker could take over. So no lease expires for up to
-TIMEOUT_TO_LEASE_RATIO_MAX times `lease_ms`, and all leases restart when the first broker is heard again.
+TIMEOUT_TO_LEASE_RATIO_MAX times `lease_ms`, and all leases restart when the first broker is heard
+again.
 """
 
 from __future__ import annotations

@@ -48,7 +48,10 @@ class VoterWatch:
         await repeat(CHECK_INTERVAL_MS / 1000, self.check)
 
     def check(self) -> None:
-        """Check whether the voter is stuck or knows no leader. Call this every CHECK_INTERVAL_MS."""
+        """Check whether the voter is stuck or knows no leader.
+
+        Call this every CHECK_INTERVAL_MS.
+        """
         progress, now_ms = self._voter.progress(), self._clock.now_ms()
         self._thread_stall.observe(progress.turn, now_ms)
         self._disk_stall.observe(progress.disk_write, now_ms)

@@ -9,10 +9,10 @@ one download. A part passes through these states:
 
 A part's size is charged to the cache from the start of its download. Queued parts receive space in
 the order of their first request. A downloaded part is *fresh*, and cannot be evicted. It becomes
-*spent*, and so evictable, when a reader has finished with it or nobody has used it for `PART_IDLE_AFTER_MS`.
-Without that rule, many readers would evict each other's parts unread. If a queued part needs the
-space, a part that has been fresh for `EVICTION_PROTECTION_MS_MAX` also becomes spent, so that slow readers cannot
-block all others.
+*spent*, and so evictable, when a reader has finished with it or nobody has used it for
+`PART_IDLE_AFTER_MS`. Without that rule, many readers would evict each other's parts unread. If a
+queued part needs the space, a part that has been fresh for `EVICTION_PROTECTION_MS_MAX` also
+becomes spent, so that slow readers cannot block all others.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Builds the folder of a restored replica from archived batches. Everything here blocks.
 
-A `SeededLogBuilder` is such a log while it is built from *extents*, the archive's ranges of batches. The log is
-written into a temporary folder that is named like a deleted log, so after a crash the next start
-removes the folder. `install` then makes the folder the replica's log, in this order:
+A `SeededLogBuilder` is such a log while it is built from *extents*, the archive's ranges of
+batches. The log is written into a temporary folder that is named like a deleted log, so after a
+crash the next start removes the folder. `install` then makes the folder the replica's log, in this
+order:
 
 1. Sync the files.
 2. Commit the checkpoints: recovery point, log start, epochs, producers, and the high watermark at

@@ -60,9 +60,9 @@ def plan_compaction(
     younger than `min.compaction.lag.ms`. A record older than `max.compaction.lag.ms` makes the log
     due whatever its dirty ratio is.
 
-    `needed_offset` is the result of `target_offset_for_tombstone_removal`. If it is not 0, it also makes the log
-    due. Such a pass reads no keys beyond that offset. Otherwise it would find new tombstones there,
-    and the replicas would demand passes of each other without end.
+    `needed_offset` is the result of `target_offset_for_tombstone_removal`. If it is not 0, it also
+    makes the log due. Such a pass reads no keys beyond that offset. Otherwise it would find new
+    tombstones there, and the replicas would demand passes of each other without end.
     """
     sources: list[SourceSegment] = []
     clean_bytes = dirty_bytes = 0

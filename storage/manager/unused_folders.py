@@ -101,8 +101,9 @@ class UnusedFolders:
         self._clock = clock
         self._vfs = vfs
         self._by_key: dict[PartitionKey, UnusedFolder] = {}
-        """All folders that are kept, or released and closed. After `_index_all_folders`, the other unused
-        ones too."""
+        """All folders that are kept, or released and closed. After `_index_all_folders`, the other
+        unused ones too.
+        """
         self._is_indexed = False
         self._released: dict[PartitionKey, Log] = {}
         """Logs that are out of use and still to be closed."""

@@ -1,8 +1,8 @@
 """Reads and decompresses batches: small ones on the event loop, and large ones in threads.
 
 The caller passes a `Pace` (slicing/pace.py), which determines what happens with a large batch.
-`PAUSING_PACE` waits for a thread while other tasks run, `NEVER_PAUSING_PACE` does the work directly, and `BriefPace`
-raises WorkTooLong.
+`PAUSING_PACE` waits for a thread while other tasks run, `NEVER_PAUSING_PACE` does the work
+directly, and `BriefPace` raises WorkTooLong.
 """
 
 from __future__ import annotations

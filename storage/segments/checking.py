@@ -1,8 +1,8 @@
 """Checks a slice of a log piece by piece, without keeping its bytes or waiting for the disk.
 
 A fetch checks its slices before it responds, and then sends them from the page cache. So a response
-that waits for its client uses no memory. Batches may be sent for `UNCHECKED_AFTER_APPEND_MS` after their check or
-their append. If sending takes longer, the sender checks the unsent rest again
+that waits for its client uses no memory. Batches may be sent for `UNCHECKED_AFTER_APPEND_MS` after
+their check or their append. If sending takes longer, the sender checks the unsent rest again
 (broker/api/network/transfer.py).
 
 A *slice* is a byte range of a segment's file that contains whole batches. A *piece* is the part of

@@ -1,9 +1,9 @@
 """Finds the batch of an offset, a byte or a time in one segment, through its sparse indexes.
 
 An index has no checksum, so each entry is compared with the batch to which it points. `locate`,
-`boundary_before` and `find_time_search_start` read only a few batches, and raise SuspectedDamage if an entry is
-wrong. `walk_from` and `find_walk_start` instead try earlier entries until one is correct, even if
-many batches must then be read.
+`boundary_before` and `find_time_search_start` read only a few batches, and raise SuspectedDamage if
+an entry is wrong. `walk_from` and `find_walk_start` instead try earlier entries until one is
+correct, even if many batches must then be read.
 
 A *walk* reads and checks a segment's batches one by one. A *boundary* is the byte position between
 two batches. A *damaged range* is a span of offsets whose bytes are corrupt or missing.

@@ -1,10 +1,10 @@
 """A *slice*: a byte range of a segment's file with whole batches, which a fetch sends from that
 file.
 
-A slice is *fresh* for `UNCHECKED_AFTER_APPEND_MS` after its batches were appended, and may then be sent unchecked.
-Any other slice is checked for corruption first. A *block* is about 32 KiB of a segment's batches,
-with one checksum. Whole blocks are verified by that checksum. The remaining bytes are checked batch
-by batch, which is called a *walk*.
+A slice is *fresh* for `UNCHECKED_AFTER_APPEND_MS` after its batches were appended, and may then be
+sent unchecked. Any other slice is checked for corruption first. A *block* is about 32 KiB of a
+segment's batches, with one checksum. Whole blocks are verified by that checksum. The remaining
+bytes are checked batch by batch, which is called a *walk*.
 """
 
 from __future__ import annotations

@@ -41,8 +41,8 @@ class ResponseCodes:
     returned only once, since a request may repeat a partition.
 
     With `is_in_order`, the response has the order of the request. Otherwise codes are matched by
-    topic and partition. With `reports_duplicates_first`, the response has the results of a partition's
-    repeated entries before the result of its first entry.
+    topic and partition. With `reports_duplicates_first`, the response has the results of a
+    partition's repeated entries before the result of its first entry.
     """
 
     def __init__(self, response: Any, *, is_in_order: bool, reports_duplicates_first: bool) -> None:

@@ -73,8 +73,8 @@ class Departures:
     def note_dead(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
         """Record that the broker's process with `broker_epoch` has refused a connection.
 
-        The first refusal marks the broker as dead for `PRESUMED_DEAD_MS_MAX`. Further refusals do not extend
-        that time.
+        The first refusal marks the broker as dead for `PRESUMED_DEAD_MS_MAX`. Further refusals do
+        not extend that time.
         """
         if (
             broker_id not in self._last_refusals
@@ -92,7 +92,9 @@ class Departures:
             del self._last_refusals[broker_id]
 
     def lingering(self, now_ms: int) -> frozenset[int]:
-        """Return the brokers that were fenced less than `FENCED_BROKER_LISTED_MS` ago and have not returned."""
+        """Return the brokers that were fenced less than `FENCED_BROKER_LISTED_MS` ago and have not
+        returned.
+        """
         if not self._fenced_ms:
             return _NO_BROKERS
         self._fenced_ms = {

@@ -13,9 +13,9 @@ Clients cannot connect to a controller-only node. They can ask any broker for th
 of such a node. The broker asks the active controller, which tracks the version of each voter.
 
 A request for a group can also name pseudo-settings. They report a share group's unfinished
-deliveries (`ShareInFlightConfigEntries`), or how long a consumer has been idle (silence.py). Some reserved
-names of topics and brokers select admin requests that only Ottla has, which older clients send in
-this form (calls/old_form.py).
+deliveries (`ShareInFlightConfigEntries`), or how long a consumer has been idle (silence.py). Some
+reserved names of topics and brokers select admin requests that only Ottla has, which older clients
+send in this form (calls/old_form.py).
 """
 
 from __future__ import annotations

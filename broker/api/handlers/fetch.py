@@ -34,8 +34,8 @@ REPLICA_NOT_AVAILABLE, which does not end the wait. The same holds for a damaged
 repaired. Old records are checked for damage just before the response is created.
 
 A `Work` runs a long function in slices, and lets other tasks run at each `pause`. A fetch begins
-without one. Code that would have to pause then raises `WorkTooLong`, and the fetch is repeated inside a
-`Work`.
+without one. Code that would have to pause then raises `WorkTooLong`, and the fetch is repeated
+inside a `Work`.
 """
 
 from __future__ import annotations
@@ -92,8 +92,8 @@ _DAMAGE_CHECK_MS_MAX: Final = 250
 _CHECKED_BYTES_MIN: Final = 8 << 20
 """The bytes of old records that a fetch may check for damage, however long that takes.
 
-Once a check has reached both this size and `_DAMAGE_CHECK_MS_MAX`, the old records of further partitions
-wait for the next fetch.
+Once a check has reached both this size and `_DAMAGE_CHECK_MS_MAX`, the old records of further
+partitions wait for the next fetch.
 """
 _IN_MEMORY_RECORD_TYPES: Final = (MessageSet, MemorySlice)
 _NEW_LEADER_CODES = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})

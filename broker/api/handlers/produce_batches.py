@@ -191,7 +191,8 @@ class Produce:
     def _append_all(self, pace: Pace | None) -> None:
         """Append the remaining batches in order.
 
-        Without `pace`, raises WorkTooLong at a batch that has to wait, and leaves that batch unchanged.
+        Without `pace`, raises WorkTooLong at a batch that has to wait, and leaves that batch
+        unchanged.
         """
         for batch in self.batches[self._next_batch :]:
             if pace is not None:

@@ -13,7 +13,8 @@ connection stops serving requests while
 - the client is authenticating, and the response to its last request is not ready, or
 - the node's account has no capacity for a large frame, or
 - the work for its last request continues in later turns of the loop (`Session.busy`), or
-- it has used its share of this turn of the loop: READ_BYTES_PER_LOOP_ITERATION received, or TURN_MS of serving.
+- it has used its share of this turn of the loop: READ_BYTES_PER_LOOP_ITERATION received, or TURN_MS
+  of serving.
 
 The connection then also stops reading, so that TCP slows the peer down. Frames that were already
 received stay in the buffer. When the reason for such a stop ends, `_serve` is called again.
@@ -213,8 +214,8 @@ class Connection(asyncio.BufferedProtocol):
             self._count_received(nbytes)
 
     def _count_received(self, nbytes: int) -> None:
-        """Stop reading for one turn after READ_BYTES_PER_LOOP_ITERATION. Otherwise the loop would read from a fast
-        peer up to 32 times in a row, and delay other connections.
+        """Stop reading for one turn after READ_BYTES_PER_LOOP_ITERATION. Otherwise the loop would
+        read from a fast peer up to 32 times in a row, and delay other connections.
         """
         if self._account.large_frame_bytes and not self._session.uses_tls:
             nbytes //= PLAINTEXT_READ_BYTES_MAX // READ_BYTES_PER_LOOP_ITERATION

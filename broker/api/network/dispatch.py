@@ -9,8 +9,8 @@ error response or a closed connection, and affects no other connection. An unexp
 leaves one log line.
 
 A small request is served by plain calls. A large one is served in slices (`_SlicedRequest`), and so
-is every request of an API whose work can be large (`HandlerSpec.always_runs_in_time_slices`), or that waits until this
-broker is confirmed (gate.py).
+is every request of an API whose work can be large (`HandlerSpec.always_runs_in_time_slices`), or
+that waits until this broker is confirmed (gate.py).
 
 Serving *in slices* means that the code runs in a `Work`, a greenlet that regularly *pauses* so that
 other tasks of the event loop can run. Meanwhile the session is *busy*, and its connection serves no

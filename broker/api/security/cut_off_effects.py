@@ -36,8 +36,8 @@ class CutOffEffects:
         """End the console sessions of these principals, and record the effects of their cut-offs.
 
         `connected` has the principal of each connection before the cut-off. `key` is
-        `ClusterState.normalized_principal`, which maps different spellings of a principal to the same
-        string.
+        `ClusterState.normalized_principal`, which maps different spellings of a principal to the
+        same string.
         """
         in_console = [*self.end_sessions()]
         connections = Counter(map(key, connected))

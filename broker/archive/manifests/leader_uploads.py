@@ -22,7 +22,8 @@ from ottla.core.errors import ProtocolError
 UPLOAD_MS_MIN: Final = 5_000
 """Leaders upload for the interval between manifests, but at least this long."""
 LAG_LIMIT_TO_THROTTLED_TIME_RATIO: Final = 6
-"""A routine upload is throttled during its first `lag limit / LAG_LIMIT_TO_THROTTLED_TIME_RATIO` ms.
+"""A routine upload is throttled during its first `lag limit / LAG_LIMIT_TO_THROTTLED_TIME_RATIO`
+ms.
 
 The interval between manifests takes half of the lag limit, which leaves a third for the rest of the
 upload.

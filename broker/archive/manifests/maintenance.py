@@ -263,8 +263,8 @@ class Maintenance:
         """Return the pending retirements whose clusters have written no manifest for long enough.
 
         This process measures the silence itself, and waits out a remainder of up to
-        RETIREMENT_SILENCE_WAIT_MS_MAX. The manifests' timestamps are not enough: with a wrong wall clock, a
-        running cluster also seems silent.
+        RETIREMENT_SILENCE_WAIT_MS_MAX. The manifests' timestamps are not enough: with a wrong wall
+        clock, a running cluster also seems silent.
         """
         silent, wait_ms, left_ms, self._pins_freeable_at_ms = [], 0, 0, {}
         for retirement in (self._view.manifest or Manifest()).deletions.retirements:

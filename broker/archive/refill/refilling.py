@@ -6,7 +6,8 @@ archived records. If that copy is out of date, the replica may wait for the curr
 wait depends on the replica's state before the election:
 
     in sync or eligible                      not at all
-    the same, but its process has crashed    for the first attempt, at most MANIFEST_WAIT_AFTER_CRASH_MS
+    the same, but its process has crashed    for the first attempt, at most
+                                             `MANIFEST_WAIT_AFTER_CRASH_MS`
     its machine has lost power               `MANIFEST_WAIT_AFTER_POWER_LOSS_MS`
     stale, on a new disk, or half refilled   until the store responds
 

@@ -66,7 +66,8 @@ class PendingOffsets:
             self._producers_by_group.pop(group_id, None)
 
     def end(self, producer_id: int) -> list[tuple[int, OffsetRecord]]:
-        """Remove and return up to `OFFSETS_PER_TRANSACTION_END_CALL` offsets of a producer's transaction.
+        """Remove and return up to `OFFSETS_PER_TRANSACTION_END_CALL` offsets of a producer's
+        transaction.
 
         Each comes with its position in the order of the log. Overwritten offsets are removed but
         not returned. Call this again while `is_open` returns True.

@@ -40,7 +40,8 @@ _MEMBERSHIP_ENDING_ERRORS: Final = frozenset(
 
 
 def with_leadership_proof(decide: Decide) -> Decide:
-    """Wrap the request handler `decide`, so that it appends `LEADERSHIP_PROOF_RECORD` to fatal errors.
+    """Wrap the request handler `decide`, so that it appends `LEADERSHIP_PROOF_RECORD` to fatal
+    errors.
 
     These are the errors that end a membership. The runtime sends the error only after the records
     in `turn` are committed.

@@ -47,9 +47,9 @@ OLD_VALUES_PER_KEY_MAX: Final = 4
 class LatestRecords:
     """The latest record of each key, and the records of open transactions.
 
-    A key that starts with one of `with_history` also keeps up to `OLD_VALUES_PER_KEY_MAX` earlier values. They
-    are replayed just before the latest one. A machine may use these values, but must not depend on
-    them, because compaction may have removed them.
+    A key that starts with one of `with_history` also keeps up to `OLD_VALUES_PER_KEY_MAX` earlier
+    values. They are replayed just before the latest one. A machine may use these values, but must
+    not depend on them, because compaction may have removed them.
     """
 
     def __init__(self, with_history: tuple[bytes, ...] = ()) -> None:

@@ -77,11 +77,11 @@ class TransactionMachine:
     request too. Its response, like every other, waits until the state that it saw is committed.
     Therefore no marker is written for an end that could still be lost.
 
-    An error that is fatal to a producer is sent only after the dummy record `LEADERSHIP_PROOF_RECORD` is
-    committed. This broker may have been replaced as coordinator without knowing it. Its state would
-    then lack the newer producers and transactions, and the error would be wrong. Such a broker
-    cannot commit the record, so it responds with COORDINATOR_NOT_AVAILABLE, and the producer finds
-    the current coordinator.
+    An error that is fatal to a producer is sent only after the dummy record
+    `LEADERSHIP_PROOF_RECORD` is committed. This broker may have been replaced as coordinator
+    without knowing it. Its state would then lack the newer producers and transactions, and the
+    error would be wrong. Such a broker cannot commit the record, so it responds with
+    COORDINATOR_NOT_AVAILABLE, and the producer finds the current coordinator.
     """
 
     __slots__ = (

@@ -3,8 +3,8 @@
 A *family* is one Prometheus metric with all its series. A *collector* is a generator that runs at
 each scrape of `/metrics`. For each metric it yields a GaugeMetricFamily, CounterMetricFamily or
 HistogramMetricFamily. If the number of series grows with the number of topics, partitions, groups
-or clients, the collector yields a `HighCardinalityFamily`. A collector that runs for a long time yields None
-now and again, so that the event loop can do other work.
+or clients, the collector yields a `HighCardinalityFamily`. A collector that runs for a long time
+yields None now and again, so that the event loop can do other work.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Authenticates the users of the console and the HTTP API, as a Kafka listener would.
 
 A user presents a password, a token, a client certificate, or a login at an OpenID provider. A
-successful check returns a `VerifiedIdentity`, which contains the verified principal and its groups, and this
-module turns the proof into a `Login`.
+successful check returns a `VerifiedIdentity`, which contains the verified principal and its groups,
+and this module turns the proof into a `Login`.
 
 A *cut-off* is an administrator's revocation of a user's access. It also ends the logins and tokens
 that the user obtained earlier. `Problem` is the exception for an HTTP error response.

@@ -101,7 +101,10 @@ def first_offset(data: Buffer) -> int | None:
 
 
 def fill_gap(base_offset: int, end_offset: int, leader_epoch: int) -> bytearray:
-    """Return empty batches for [base_offset, end_offset). Raises CannotCopy beyond GAP_OFFSETS_MAX."""
+    """Return empty batches for [base_offset, end_offset).
+
+    Raises CannotCopy beyond GAP_OFFSETS_MAX.
+    """
     if end_offset - base_offset > GAP_OFFSETS_MAX:
         raise CannotCopy(
             f"the source skips from offset {base_offset} to {end_offset}. Check its log for damage"

@@ -52,8 +52,8 @@ LINK_BUFFERED_BYTES_MAX: Final = 24 << 20
 It applies to their responses, and separately to their recent appends that are not committed yet.
 """
 APPEND_COUNTS_AS_BUFFERED_MS: Final = 2_000
-"""How long an uncommitted append counts against LINK_BUFFERED_BYTES_MAX. After that, it delays only its own
-partition.
+"""How long an uncommitted append counts against LINK_BUFFERED_BYTES_MAX. After that, it delays only
+its own partition.
 """
 WAIT_MS_MAX: Final = 500
 TIERED_WAIT_MS: Final = 8_000

@@ -39,7 +39,9 @@ class Lag:
         self._first_pass_ms = now_ms
 
     def note(self, *, position: int, source_end: int, now_ms: int) -> None:
-        """Add a sample of the copy's position and the source's end, and update `last_caught_up_ms`."""
+        """Add a sample of the copy's position and the source's end,
+        and update `last_caught_up_ms`.
+        """
         samples = self._samples
         while samples and samples[-1][0] >= source_end:
             samples.pop()

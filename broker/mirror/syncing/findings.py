@@ -122,7 +122,8 @@ class Findings:
             remedy=f"or use {exclude_groups_command(link, sorted(self.forbidden_groups))}",
         )
         found.add(
-            f"{GROUPS_CONSUMED_LOCALLY_TEXT}, and keep offsets that differ from the source's: {{}}.",
+            f"{GROUPS_CONSUMED_LOCALLY_TEXT}, and keep offsets that differ from the source's: "
+            f"{{}}.",
             *self.locally_consumed_groups,
             severity=WARNING,
             remedy="Unless their consumers have moved, run "

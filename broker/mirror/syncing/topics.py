@@ -62,7 +62,8 @@ MISSING_TOPIC_GRACE_MS: Final = 10_000
 """A broker of the source may lack a topic for this long, because its metadata is behind."""
 DESTRUCTIVE_SETTING_DELAY_ROUNDS: Final = 4
 DESTRUCTIVE_SETTING_DELAY_MS: Final = 9_000
-"""A setting that deletes more records waits this long, and for DESTRUCTIVE_SETTING_DELAY_ROUNDS rounds.
+"""A setting that deletes more records waits this long, and for DESTRUCTIVE_SETTING_DELAY_ROUNDS
+rounds.
 
 The source may have been rolled back to an older state. The partition leaders need time to detect
 that and stop copying, before the old setting deletes records here.

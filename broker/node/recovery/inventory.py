@@ -188,7 +188,8 @@ def export_line(inventory: Inventory) -> str:
         "controller_epoch": inventory.controller_epoch,
         "faults": inventory.faults,
     }
-    return f"{_EXPORT_LINE_PREFIX} {base64.b64encode(zlib.compress(json.dumps(fields).encode())).decode()}"
+    encoded = base64.b64encode(zlib.compress(json.dumps(fields).encode())).decode()
+    return f"{_EXPORT_LINE_PREFIX} {encoded}"
 
 
 def parse_lines(text: str, source: str) -> list[Inventory]:

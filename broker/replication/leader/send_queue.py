@@ -26,8 +26,10 @@ LATE_ACK_THRESHOLD_MS: Final = 3
 """An acknowledgement is *late* if it takes this much longer than the stream's shortest round trip.
 That indicates a busy broker."""
 LATE_ACK_BYTES_MIN: Final = 8 * 1024
-"""An acknowledgement that covers fewer bytes than this never counts as late (LATE_ACK_THRESHOLD_MS). A late
-one makes the leader hold new data back, which would delay low-traffic partitions."""
+"""An acknowledgement that covers fewer bytes than this never counts as late
+(LATE_ACK_THRESHOLD_MS). A late one makes the leader hold new data back, which would delay
+low-traffic partitions.
+"""
 LINGER_MS_MAX: Final = 20
 """Roughly the longest time for which the leader holds new data back for batching, while it waits
 for the follower to acknowledge the previous message."""
@@ -191,9 +193,10 @@ class SendQueue:
         have collected. The wait ends at the latest about LINGER_MS_MAX after the partition's
         previous frame was sent.
 
-        The wait ends earlier if the follower acknowledges that frame promptly (see LATE_ACK_THRESHOLD_MS). A
-        late acknowledgement suggests that the leader or the follower is busy. The data then keeps
-        waiting, because fewer messages leave a busy broker more time for producers.
+        The wait ends earlier if the follower acknowledges that frame promptly (see
+        LATE_ACK_THRESHOLD_MS). A late acknowledgement suggests that the leader or the follower is
+        busy. The data then keeps waiting, because fewer messages leave a busy broker more time for
+        producers.
         """
         if (
             subscription.partition.feed.awaited_end_offset > subscription.position

@@ -62,8 +62,8 @@ def is_far_slower(delay_ms: int, others: Iterable[DiskDelay], required_in_sync: 
     """Whether a disk whose writes take `delay_ms` is too slow for the ISR.
 
     `others` are the delays of the other ISR members. The disk is too slow if `delay_ms` is at least
-    SLOW_WRITE_MS, and enough of the others are at least FAR_SLOWER_FACTOR times faster. Enough means
-    HEALTHY_MEMBERS_MIN or `required_in_sync` (the minimum ISR size), whichever is larger.
+    SLOW_WRITE_MS, and enough of the others are at least FAR_SLOWER_FACTOR times faster. Enough
+    means HEALTHY_MEMBERS_MIN or `required_in_sync` (the minimum ISR size), whichever is larger.
 
     Because delays are rounded down, each of `others` counts as twice its value, and as at least
     DELAY_STEP_MS_MIN. For example, a delay of 50 ms is fast enough only if `delay_ms` is 400 or
@@ -106,9 +106,9 @@ class DelayHistory:
     def is_slow(self) -> bool:
         """Whether the disk has had a lasting slowdown and has not yet recovered.
 
-        This becomes True once the delay has been at least SLOW_WRITE_MS for 4 s. It becomes False once
-        the delay has stayed below SLOW_WRITE_MS for 10 s. Each further slowdown doubles that recovery
-        time, up to RECOVERY_MS_MAX.
+        This becomes True once the delay has been at least SLOW_WRITE_MS for 4 s. It becomes False
+        once the delay has stayed below SLOW_WRITE_MS for 10 s. Each further slowdown doubles that
+        recovery time, up to RECOVERY_MS_MAX.
         """
         return bool(self._peak_delay_ms)
 

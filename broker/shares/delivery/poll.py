@@ -29,9 +29,9 @@ RECONFIRM_AFTER_FETCH_GAP_MS: Final = 1_000
 CONFIRMATION_VALID_MS_MAX: Final = 30_000
 """How long the state counts as confirmed for a member that fetches without a pause."""
 CONFIRMATION_WAIT_MS_MAX: Final = 500
-"""How long a fetch that follows a pause of RECONFIRM_AFTER_FETCH_GAP_MS waits until all its partitions are
-confirmed, within its `max_wait_ms`. Otherwise the response would have only the partition that is
-confirmed first.
+"""How long a fetch that follows a pause of RECONFIRM_AFTER_FETCH_GAP_MS waits until all its
+partitions are confirmed, within its `max_wait_ms`. Otherwise the response would have only the
+partition that is confirmed first.
 """
 EXTRA_WAIT_MS_MAX: Final = 4_000
 """How long after `max_wait_ms` a fetch without records waits for partitions that are not ready."""

@@ -22,7 +22,9 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import no_pauses, paced
 
 REWRITE_COST_MAX: Final = 1_000
-"""The work limit for one call of `rewrite`. Each state batch costs 1, and each key `_REWRITE_COST_PER_KEY`."""
+"""The work limit for one call of `rewrite`. Each state batch costs 1, and each key
+`_REWRITE_COST_PER_KEY`.
+"""
 _REWRITE_COST_PER_KEY: Final = 10
 _READ_KINDS: Final = (OperationKind.READ, OperationKind.READ_SUMMARY)
 

@@ -1,7 +1,7 @@
 """The ids of the brokers that `ottla-server --brokers` runs on one machine. Pure.
 
-The first broker has the node's id, and each further one adds `BROKER_ID_STEP`: node 2 runs the brokers 2,
-1002, 2002 and so on.
+The first broker has the node's id, and each further one adds `BROKER_ID_STEP`: node 2 runs the
+brokers 2, 1002, 2002 and so on.
 """
 
 from __future__ import annotations

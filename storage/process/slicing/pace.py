@@ -5,10 +5,10 @@ its caller knows whether other tasks may run in the middle of it. Such code ther
 `Pace`, and reports its progress to it. There are three kinds:
 
 - `NEVER_PAUSING_PACE` runs the computation to its end without interruption.
-- `PAUSING_PACE` *pauses* it about every 2 ms, so that other tasks of the event loop run. This works only
-  inside a `Work` (work.py), which runs synchronous code that can be suspended.
-- `BriefPace` aborts it with `WorkTooLong` as soon as it turns out to be long. The caller can then start
-  it again with `PAUSING_PACE`.
+- `PAUSING_PACE` *pauses* it about every 2 ms, so that other tasks of the event loop run. This works
+  only inside a `Work` (work.py), which runs synchronous code that can be suspended.
+- `BriefPace` aborts it with `WorkTooLong` as soon as it turns out to be long. The caller can then
+  start it again with `PAUSING_PACE`.
 """
 
 from __future__ import annotations
@@ -40,13 +40,16 @@ class Pace:
     """Decides whether long work pauses. This base class never pauses, and uses no other thread."""
 
     def step(self, count: int) -> None:
-        """Report that `count` more steps were done. A subclass may pause or raise WorkTooLong here."""
+        """Report that `count` more steps were done.
+
+        A subclass may pause or raise WorkTooLong here.
+        """
 
     def in_thread(self, threads: Executor, function: Callable[[], T]) -> T:
         """Call a slow function that releases the GIL for most of its time.
 
-        This base class calls it directly. `PAUSING_PACE` runs it in `threads`, and `BriefPace` raises
-        WorkTooLong.
+        This base class calls it directly. `PAUSING_PACE` runs it in `threads`, and `BriefPace`
+        raises WorkTooLong.
         """
         return function()
 

@@ -69,7 +69,8 @@ def convert_listeners(draft: ConversionDraft, hostname: str | None) -> KafkaList
         for listener in advertised
     ):
         draft.notes.append(
-            f"{_ADVERTISED_LISTENERS_SETTING}: a listener names no host, so clients receive {hostname}"
+            f"{_ADVERTISED_LISTENERS_SETTING}: a listener names no host, so clients receive "
+            f"{hostname}"
         )
     advertised = [
         _with_host(listener, listener.address.host or hostname or "") for listener in advertised

@@ -221,12 +221,14 @@ def _sole_voter_address(
             )
     if not is_alone:
         raise ConfigError(
-            f"{_VOTERS_SETTING} is missing, and this node may be one of several. Name the same controllers "
+            f"{_VOTERS_SETTING} is missing, and this node may be one of several. Name the same "
+            "controllers "
             f"on every node, as in 1@host1:{port},2@host2:{port},3@host3:{port}. For a cluster of "
             f"one node, set it to {node_id}@localhost:{port}"
         )
     draft.notes.append(
-        f"this node forms a cluster of its own; if it is one of several, set {_VOTERS_SETTING} on each"
+        f"this node forms a cluster of its own; if it is one of several, set {_VOTERS_SETTING} on "
+        "each"
     )
     if not bootstrap:  # the source names no address at which another broker could join
         default_to_one_replica(draft)

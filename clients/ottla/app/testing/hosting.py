@@ -215,7 +215,7 @@ def _run_app(app: Hosted, host: TestHost, loop: asyncio.AbstractEventLoop) -> It
         if not wait([ended], _COROUTINE_TIMEOUT_SECONDS).done:
             _shared_loop.cache_clear()
             raise TimeoutError(
-                f"the app did not stop within {_COROUTINE_TIMEOUT_SECONDS:g} s; if a handler blocks, "
-                "declare it with 'def' instead of 'async def'"
+                f"the app did not stop within {_COROUTINE_TIMEOUT_SECONDS:g} s; if a handler "
+                "blocks, declare it with 'def' instead of 'async def'"
             )
         ended.result()

@@ -169,7 +169,9 @@ RULES_BY_COMMAND: Final[dict[str, Rules]] = {
         "--isolation-level .*": "--isolation {0}",
         rf"{_CLIENT_PROPERTY_OPTIONS} isolation\.level=(.*)": "--isolation {1}",
         rf"{_CLIENT_PROPERTY_OPTIONS} group\.id=(.*)": "--group {1}",
-        rf"{_CLIENT_PROPERTY_OPTIONS} auto\.offset\.reset=(?:earliest|beginning|smallest)": "--from-beginning",
+        rf"{_CLIENT_PROPERTY_OPTIONS} auto\.offset\.reset=(?:earliest|beginning|smallest)": (
+            "--from-beginning"
+        ),
         **{
             rf"{_FORMATTER_PROPERTY_OPTIONS} print\.{name}=(true|false)": Field(f"print.{name}")
             for name in ("key", "value", "timestamp", "partition", "offset", "headers")

@@ -136,7 +136,8 @@ def print_report(report: Report, selection: Selection, *, executed: bool, as_jso
         say(f"{send} {report.without_headers} of them without headers: the original is deleted.")
     if report.duplicates:
         say(
-            f"{skip} {_count_with_noun(report.duplicates, 'further letter')} about the same records."
+            f"{skip} {_count_with_noun(report.duplicates, 'further letter')} about the same "
+            "records."
         )
     if report.unsendable and selection.skip_unsendable:
         say(f"{skip} {_count_with_noun(report.unsendable, 'unsendable letter')}.")

@@ -184,8 +184,12 @@ def _deletion_lines(
         elif name in existing:
             count, size = len(existing[name].partitions), "an unknown number of records"
             with _best_effort_admin(bootstrap) as optional_admin:
-                size = f"up to {_count_with_noun(_record_count(optional_admin, name, count), 'record')}"
-            yield f"Topic {name}: {_count_with_noun(count, 'partition')}, {size}, and the groups' offsets"
+                records = _record_count(optional_admin, name, count)
+                size = f"up to {_count_with_noun(records, 'record')}"
+            yield (
+                f"Topic {name}: {_count_with_noun(count, 'partition')}, {size}, "
+                "and the groups' offsets"
+            )
 
 
 def _warn_of_stopped_mirror_topics(bootstrap: str | None, names: Sequence[str]) -> None:

@@ -102,12 +102,12 @@ def _python_at(named: str) -> str:
                 return _probe_server(command.resolve().parent, commit=None)
             except ServerMissing as fault:
                 raise ServerMissing(
-                    f"{SERVER_PATH_VARIABLE} must name a server of version {__version__}, but {fault}; "
-                    "correct or remove the variable"
+                    f"{SERVER_PATH_VARIABLE} must name a server of version {__version__}, but "
+                    f"{fault}; correct or remove the variable"
                 ) from None
     raise ServerMissing(
-        f"{SERVER_PATH_VARIABLE} names {named}, which is neither the command {_COMMAND} nor its environment; "
-        "correct or remove the variable"
+        f"{SERVER_PATH_VARIABLE} names {named}, which is neither the command {_COMMAND} nor its "
+        "environment; correct or remove the variable"
     )
 
 

@@ -154,7 +154,8 @@ def parse_position(
         return Position("time", moment=parse_time(time, now_ms=now_ms, zone=zone))
     except UnknownFormError:
         raise UnknownFormError(
-            f"'{text[:_TEXT_CHARACTERS_MAX]}' is no place in a log; write earliest, latest, an offset, a "
+            f"'{text[:_TEXT_CHARACTERS_MAX]}' is no place in a log; write earliest, latest, an "
+            "offset, a "
             f"shift such as -100, a cursor such as 0:17,1:4, or a time such as {TIME_FORMS}"
         ) from None
 
@@ -231,8 +232,8 @@ def _parse_cursor(text: str, partitions: int | None) -> dict[int, int]:
         )
     if is_of_other_topic:
         raise UnknownPartitionError(
-            f"the cursor '{text[:_TEXT_CHARACTERS_MAX]}' belongs to another topic: this one has no partition "
-            f"{min(cursor)}"
+            f"the cursor '{text[:_TEXT_CHARACTERS_MAX]}' belongs to another topic: this one has "
+            f"no partition {min(cursor)}"
         )
     return cursor
 
