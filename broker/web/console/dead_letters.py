@@ -179,7 +179,7 @@ class _UnretriedLetters:
 
         A search must read this many extra records. The result is at most `LETTERS_PER_RETRY_MAX`.
         """
-        runs = (run for progress in self._progress.values() for run in progress.retried_count_max)
+        runs = (run for progress in self._progress.values() for run in progress.ahead)
         return min(sum(map(len, runs)), LETTERS_PER_RETRY_MAX)
 
     def ranges(self) -> dict[int, range]:
