@@ -4,7 +4,7 @@ An *extent* is a range of one partition's batches inside an object of the archiv
 60,000 batches, for which `iter_headers` takes three times as long as these functions. Nothing here
 compares a CRC.
 
-The functions work in *steps* of STEP_BYTES. Inside a `Work` (storage/process/slicing.py), they
+The functions work in *steps* of STEP_BYTES. Inside a `Work` (storage/process/slicing/work.py), they
 pause between steps to let the event loop run.
 """
 

@@ -49,7 +49,7 @@ _COUNTERS: Final = (
         "Records that were given up because their last permitted delivery failed.",
     ),
 )
-"""The delivery counters, each as (field of `Counts`, metric name, help text)."""
+"""The delivery counters, each as (field of `RecordCounts`, metric name, help text)."""
 
 
 def delivery_families(

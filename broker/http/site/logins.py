@@ -2,7 +2,7 @@
 
 A user presents a password, a token, a client certificate, or a login at an OpenID provider. A
 successful check returns a `VerifiedIdentity`, which contains the verified principal and its groups,
-and this module turns the proof into a `Login`.
+and this module turns that identity into a `Login`.
 
 A *cut-off* is an administrator's revocation of a user's access. It also ends the logins and tokens
 that the user obtained earlier. `Problem` is the exception for an HTTP error response.

@@ -162,10 +162,10 @@ class Subscription:
 
         Return Matched if the follower's log is a prefix of the leader's, Diverging if the follower
         must truncate its log, or ResetTo if it must start again with an empty log. In two cases the
-        result is Diverging with SET_ASIDE, which makes the follower keep its log in a renamed
-        folder and copy the leader's. Either a reset would discard records that the leader has lost
-        rather than deleted. Or the epochs match, but the follower's last batch differs from the
-        leader's batch at that offset (`has_other_batch`).
+        result is Diverging with SET_ASIDE_LOG_EPOCH, which makes the follower keep its log in a
+        renamed folder and copy the leader's. Either a reset would discard records that the leader
+        has lost rather than deleted. Or the epochs match, but the follower's last batch differs
+        from the leader's batch at that offset (`has_other_batch`).
 
         Raises:
         - INVALID_UPDATE_VERSION if a newer request from the follower has already arrived.

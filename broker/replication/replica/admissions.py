@@ -1,7 +1,7 @@
 """Tracks a leader's pending checks that a producer's transaction is open (KIP-890).
 
 Before a transaction's first batch is appended, the leader asks the transaction coordinator whether
-the transaction includes this partition. An `TransactionVerification` represents one such check. If
+the transaction includes this partition. A `TransactionVerification` represents one such check. If
 the transaction ends before the response arrives, the batch must be rejected, or it would open a
 transaction that nobody ends.
 """

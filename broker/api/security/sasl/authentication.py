@@ -7,9 +7,9 @@
     FAILED         nothing: the connection closes after the response
 
 SaslHandshake selects a mechanism, and leads to CHOSEN. The mechanism's `Exchange` then processes
-the client's tokens. When it succeeds, it returns a `VerifiedIdentity`, which is the verified
-identity, and the state becomes AUTHENTICATED. Every error leads to FAILED. The principal and the
-mechanism of a connection never change.
+the client's tokens. When it succeeds, it returns a `VerifiedIdentity`, and the state becomes
+AUTHENTICATED. Every error leads to FAILED. The principal and the mechanism of a connection never
+change.
 
 This module does no I/O and reads no clock. A mechanism may wait, for example for a derived key. The
 connection serves no further request during that time.

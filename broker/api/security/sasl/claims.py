@@ -1,8 +1,8 @@
 """Reads the user and the groups from the claims of a verified OAuth token. Pure.
 
-The result is a `VerifiedIdentity`, the verified identity of a client. Its groups are groups of
-users, to which ACLs can refer. A DENY entry can apply to a group, so omitting a group could give
-the user more rights. A token is therefore refused if its groups cannot be read completely.
+The result is a client's `VerifiedIdentity`. Its groups are groups of users, to which ACLs can
+refer. A DENY entry can apply to a group, so omitting a group could give the user more rights. A
+token is therefore refused if its groups cannot be read completely.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The interface of a SASL mechanism: one exchange of tokens for each authentication.
 
 A *token* is one SASL message of the client or the broker, unless it is called a delegation token.
-Each step of an `Exchange` returns either a `Challenge` for the client, or a `VerifiedIdentity`,
-which is the client's verified identity.
+Each step of an `Exchange` returns either a `Challenge` for the client, or the client's
+`VerifiedIdentity`.
 """
 
 from __future__ import annotations

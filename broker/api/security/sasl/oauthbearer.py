@@ -2,10 +2,9 @@
 
     n,,^Aauth=Bearer token^Akey=value^A^A        ^A is the byte 1; pairs are optional
 
-On success, the broker's response is empty, and the exchange returns a `VerifiedIdentity`, the
-client's verified identity. For a token that is not valid, RFC 7628 has one more step, in which the
-broker describes the error. Kafka's protocol has its own fields for errors, so that step is left
-out.
+On success, the broker's response is empty, and the exchange returns the client's
+`VerifiedIdentity`. For a token that is not valid, RFC 7628 has one more step, in which the broker
+describes the error. Kafka's protocol has its own fields for errors, so that step is left out.
 """
 
 from __future__ import annotations
