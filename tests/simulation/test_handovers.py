@@ -273,8 +273,8 @@ GUARDS = [
     (close_the_port_of_the_controller, 3, (SuccessorChooser, "choose", lambda *_, **__: None)),
     (close_the_port_after_a_fencing, 3, (isr_change, "_choose_elr_successor", lambda *_: ())),
     (cut_the_last_follower_off, 3, (Sessions, "cannot_follow", lambda *_: False)),
-    (lose_large_packets_to_the_followers, 3, (replication_service, "PADDING", b"")),
-    (lose_large_packets_of_the_controller, 3, (controller_service, "PADDING", b"")),
+    (lose_large_packets_to_the_followers, 3, (replication_service, "MTU_PROBE_PADDING", b"")),
+    (lose_large_packets_of_the_controller, 3, (controller_service, "MTU_PROBE_PADDING", b"")),
     (cut_the_controller_off_five_times, 1, (Leases, "_suspects_own_isolation", lambda *_: False)),
     (connect_over_a_slow_line, 3, (FollowerStream, "_on_welcome_part", lambda *_: None)),
 ]

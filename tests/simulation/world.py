@@ -496,12 +496,14 @@ def observed(world: World) -> Iterator[None]:
             # Rounds end in the middle of a queue, and a slow disk has consequences in seconds.
             mock.patch.object(storage.directories.writer, "ROUND_BYTES_MAX", 400),
             mock.patch.multiple(
-                storage.segments.write_queue, JOINED_BYTES_MAX=400, INLINE_WRITE_BYTES_MAX=300
+                storage.segments.write_queue,
+                COALESCED_WRITE_BYTES_MAX=400,
+                INLINE_WRITE_BYTES_MAX=300,
             ),
             mock.patch.object(checksums, "BLOCK_BYTES", SMALL_BLOCK_BYTES),
             mock.patch.object(partition_machine, "LEAVE_ISR_AFTER_MS", 500),
             mock.patch.multiple(
-                disk_delay, RECOVERY_MS_MIN=500, RECOVERY_MS_MAX=1_000, STUCK_SAMPLES=5
+                disk_delay, RECOVERY_MS_MIN=500, RECOVERY_MS_MAX=1_000, SAMPLES_UNTIL_STUCK=5
             ),
             mock.patch.object(random, "SystemRandom", return_value=chance),
         ):

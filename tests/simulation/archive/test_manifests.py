@@ -104,8 +104,8 @@ async def test_a_routine_manifest_needs_one_proof_and_its_writer_does_not_read_i
 ) -> None:
     await world.manifests(3)
     node = world.node(1)
-    proofs, errors = node.client.catch_up._sent, node.archive.counts.errors
+    proofs, errors = node.client.catch_up._sent_count, node.archive.counts.errors
     world.store.fail("get", "/manifests/", times=10**6)
     await world.manifests(5)
-    assert node.client.catch_up._sent - proofs < 2 * 5  # each sweep needs one too
+    assert node.client.catch_up._sent_count - proofs < 2 * 5  # each sweep needs one too
     assert node.archive.counts.errors == errors

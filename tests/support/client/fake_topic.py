@@ -60,5 +60,5 @@ def decoder(schemas: dict[int, object], topic: str = "t", **options) -> Decoder:
     for number, schema in schemas.items():
         kind = schema if schema in ("JSON", "PROTOBUF") else None
         entry = {"id": number, "subject": f"s{number}", "version": 1, "schemaType": kind}
-        known._note(json.dumps({**entry, "schema": json.dumps(schema)}).encode())
+        known._apply_record(json.dumps({**entry, "schema": json.dumps(schema)}).encode())
     return Decoder(topic, object(), known, **options)

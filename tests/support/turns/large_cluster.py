@@ -85,7 +85,7 @@ class LargeCluster:
         identity = cast(Any, SimpleNamespace(cluster_id=CLUSTER, broker_id=1, directories=()))
         client = ControllerClient(identity, cache, settings.control, clock)
         cast(Any, client).commands.execute = self._execute
-        cast(Any, client).voters._ask = self._ask_quorum
+        cast(Any, client).voters._send_with_retries = self._ask_quorum
         self.audit = Audit(Journal("nowhere", cast(Any, None), clock, 1))
         absent = cast(Any, None)
         self.services = BrokerServices(1, CLUSTER, settings, clock, cache, client, *[absent] * 10)

@@ -65,7 +65,7 @@ def registry():
 @pytest.fixture
 def validator(registry):
     validator = SchemaValidator(registry)
-    validator._runs = RUNS.copy()
+    validator._id_patterns = RUNS.copy()
     yield validator
     validator.worker.close()
 

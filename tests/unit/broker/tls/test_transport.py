@@ -50,7 +50,7 @@ class Receiver(asyncio.BufferedProtocol):
             asyncio.get_running_loop().call_soon(self.resume)
 
     def resume(self):
-        kept = len(self.transport._rest) + self.transport._incoming.pending
+        kept = len(self.transport._undelivered_bytes) + self.transport._incoming.pending
         self.kept_max, self.is_paused = max(self.kept_max, kept), False
         self.transport.resume_reading()
 

@@ -178,7 +178,7 @@ def test_records_wait_while_the_registry_fails(server, failure, caplog):
 
 
 def test_a_missing_right_causes_one_line_and_ever_fewer_requests(server, caplog, monkeypatch):
-    monkeypatch.setattr("ottla.app.codecs.registry._RESPONSE_WAIT_SECONDS", 0.001)
+    monkeypatch.setattr("ottla.app.codecs.registry._SCHEMA_WAIT_SECONDS", 0.001)
     caplog.set_level("INFO")
     server.failure = 403, {"error_code": 40301, "message": "alice needs the right 'write'"}
     codec = codec_for(Annotated[Order, Avro()])
