@@ -12,7 +12,7 @@ from ottla.core.configs.broker_configs import (
     HEALING_RATE,
     TOPIC_DEFAULTS,
 )
-from storage.process.setting_fields import ANY_ROLE, run_time_setting, setting, value_of_setting
+from storage.process.setting_fields import ANY_ROLE, run_time_setting, setting, value_of
 
 _DAY_MS: Final = 24 * 60 * 60 * 1000
 _LEASE_MS: Final = 3_000
@@ -32,8 +32,8 @@ class ControllerSettings:
     controller writes the values that affect decisions into the metadata log.
     """
 
-    node_id: int = value_of_setting("node.id")
-    cluster_id: str = value_of_setting("cluster.id")
+    node_id: int = value_of("node.id")
+    cluster_id: str = value_of("cluster.id")
     num_partitions: int = setting(
         "num.partitions",
         1,
@@ -81,7 +81,7 @@ class ControllerSettings:
         "above its default.",
         minimum=100,
     )
-    heartbeat_ms: int = value_of_setting("broker.heartbeat.interval.ms", 500)
+    heartbeat_ms: int = value_of("broker.heartbeat.interval.ms", 500)
     token_lifetime_ms_max: int = setting(
         "delegation.token.max.lifetime.ms",
         7 * _DAY_MS,

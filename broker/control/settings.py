@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from storage.process.setting_fields import setting, topic_defaults_of_node, value_of_setting
+from storage.process.setting_fields import setting, topic_defaults_of_node, value_of
 
 
 @dataclass(frozen=True, slots=True)
 class ControlSettings:
     """The settings for heartbeats, controlled shutdown and automatic topic creation."""
 
-    controllers: tuple[str, ...] = value_of_setting("controller.quorum.bootstrap.servers")
+    controllers: tuple[str, ...] = value_of("controller.quorum.bootstrap.servers")
     """host:port of the controllers' internal listeners."""
     heartbeat_ms: int = setting(
         "broker.heartbeat.interval.ms",

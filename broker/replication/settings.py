@@ -14,7 +14,7 @@ from storage.process.setting_fields import (
     run_time_setting,
     setting,
     topic_defaults_of_node,
-    value_of_setting,
+    value_of,
 )
 
 MEBIBYTE = 1024 * 1024
@@ -28,8 +28,8 @@ class ReplicationSettings:
     which the follower has *subscribed*.
     """
 
-    node_id: int = value_of_setting("node.id")
-    cluster_id: str = value_of_setting("cluster.id")
+    node_id: int = value_of("node.id")
+    cluster_id: str = value_of("cluster.id")
     replica_lag_ms_max: int = setting(
         "replica.lag.time.max.ms",
         30_000,
@@ -43,7 +43,7 @@ class ReplicationSettings:
         "replica. A replica that returns later is copied anew.",
         minimum=0,
     )
-    lease_ms: int = value_of_setting("broker.session.timeout.ms", 3_000)
+    lease_ms: int = value_of("broker.session.timeout.ms", 3_000)
     topic_defaults: Mapping[str, str] = topic_defaults_of_node()
     """This broker's defaults for topic settings, keyed by topic-level name."""
     heartbeat_ms: int = 100

@@ -232,6 +232,8 @@ NAMES: Final = {
     "local.tally": {"Tally": "HitCounter"},
     "core.settings": {
         "setting_of": "run_time_setting",
+        "SETTING": "SETTING_METADATA_KEY",
+        "VALUE_OF": "VALUE_OF_METADATA_KEY",
         "Loaded": "broker.settings.loading:LoadedSettings",
         **{name: f"broker.settings.loading:{name}" for name in ("Settings", "load", "with_texts")},
         **{

@@ -183,7 +183,7 @@ def run_time_setting(
     )
 
 
-def value_of_setting(name: str, default: Any = dataclasses.MISSING) -> Any:
+def value_of(name: str, default: Any = dataclasses.MISSING) -> Any:
     """Return a field that receives the value of a setting which another package declares.
 
     `default` applies only to an object that is not read from settings.
