@@ -8,6 +8,9 @@ transaction committed or aborted.
 transactions and another number of partitions. Each coordinator reads the restore point's copy, and
 appends the outcomes of the ids that hash to its partitions and are not in use. It then appends a
 `RestoreMark` record, which shows that the partition is done.
+
+`Work` runs a function in time slices, and `paced` lets the event loop run between the items of a
+loop.
 """
 
 from __future__ import annotations
@@ -50,10 +53,14 @@ class RestoredCoordinators:
         self._transactions = transactions
 
     async def groups_with_offsets(self, restored_topics: set[str]) -> list[str]:
-        found = []
+        """Return this broker's share groups, and its groups that have a committed offset.
+
+        An offset of 0 in `restored_topics` does not count.
+        """
+        group_ids = []
         for group in await self._groups.list_groups():
             if group.kind == "share":  # Other brokers store the offsets of a share group.
-                found.append(group.group_id)
+                group_ids.append(group.group_id)
                 continue
             offsets = await self._groups.fetch(FetchRequest(group.group_id, None))
             current = filter(self._groups.is_current, offsets)
@@ -62,13 +69,16 @@ class RestoredCoordinators:
                 and (fetched.committed.offset > 0 or fetched.topic not in restored_topics)
                 for fetched in current
             ):
-                found.append(group.group_id)
-        return found
+                group_ids.append(group.group_id)
+        return group_ids
 
     async def create_transaction_topic(self) -> None:
         await self._transactions.topic.ensure()
 
     def partitions_lacking_outcomes(self, manifest_key: str) -> list[int]:
+        """Return the partitions of `__transaction_state` that this broker leads, and that are not
+        loaded or lack this manifest's `RestoreMark`.
+        """
         topic, lacking = self._transactions.topic.metadata, []
         for partition in topic.partitions if topic else ():
             if partition.leader_id == self._node_id:
@@ -78,6 +88,7 @@ class RestoredCoordinators:
         return lacking
 
     async def add_outcomes(self, store: Store, manifest_key: str) -> None:
+        """Append the outcomes and the `RestoreMark` to each loaded partition that lacks them."""
         indexes = [
             *filter(
                 self._transactions.runtime.is_active, self.partitions_lacking_outcomes(manifest_key)
@@ -88,6 +99,7 @@ class RestoredCoordinators:
         manifest = await read_message(store, Manifest, manifest_key)
         outcomes = await read_outcomes(store, manifest)
         by_index = await Work(partial(self._records_by_partition, outcomes))
+        # The mark stores an upper bound for the producer ids that the old cluster has issued.
         mark = RestoreMark(estimate_issued_id_bound(manifest.next_producer_id), manifest_key)
         for index in indexes:
             new = [*by_index[index], Record("", None, mark)]
@@ -112,13 +124,13 @@ async def read_outcomes(store: Store, manifest: Manifest) -> dict[str, StoredTra
 
     Ids in a damaged partition are left out. Raises StoreError if the archive cannot be read.
     """
-    found: dict[str, StoredTransaction] = {}
+    transactions: dict[str, StoredTransaction] = {}
     topic = next(
         (candidate for candidate in manifest.topics if candidate.name == TRANSACTIONS_TOPIC), None
     )
     for partition in topic.partitions if topic else ():
         try:
-            found |= await _read_transactions(store, partition)
+            transactions |= await _read_transactions(store, partition)
         except (DamagedObject, DecodeError) as error:
             logger.warning("some transactional ids are not restored: %s", error)
 
@@ -139,24 +151,26 @@ async def read_outcomes(store: Store, manifest: Manifest) -> dict[str, StoredTra
                 is_whole=is_complete and stored.producer_id not in aborted,
                 is_final=manifest.is_final,
             )
-            for name, stored in paced(found.items())
+            for name, stored in paced(transactions.items())
         }
 
     return await Work(resolve_all)
 
 
 async def _read_transactions(store: Store, partition: Partition) -> dict[str, StoredTransaction]:
-    found: dict[str, StoredTransaction] = {}
+    """Return the last state of each transactional id in one archived partition."""
+    transactions: dict[str, StoredTransaction] = {}
 
     def replay(data: bytes) -> None:
         for position, header in iter_headers(data):
             for log_record in iter_records(data, position, header):
                 if log_record.key and (record := records.decode(log_record.key, log_record.value)):
-                    found.pop(record.transactional_id, None)
+                    transactions.pop(record.transactional_id, None)
                     if record.transaction is not None:
-                        found[record.transactional_id] = record.transaction
+                        transactions[record.transactional_id] = record.transaction
 
+    # An extent is a range of the partition's batches in the archive.
     async for extent in extents_of(store, partition):
         if extent.location.size:
             await asyncio.to_thread(replay, await read_location(store, extent.location))
-    return found
+    return transactions

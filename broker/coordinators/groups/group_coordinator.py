@@ -8,6 +8,10 @@ future completes with the response. Cancelling it means that the client is gone.
 A *decision* is the function that handles one request on the state of a partition, its
 `GroupMachine`. It receives a *ticket*, which identifies the request, and a *turn*, which collects
 records and responses. A *shard* is one such partition while this broker leads it.
+
+A deleted topic can be *undeleted* (restored) until it is *purged* (removed for good).
+`runtime.tell` runs a decision that has no response. `paced` lets the event loop run during a long
+loop.
 """
 
 from __future__ import annotations
@@ -124,6 +128,7 @@ class GroupCoordinator:
             clock,
             ShardLimits(settings.commit_timeout_ms),
             is_compacted=True,
+            # For these keys, a load replays a few earlier values too, not only the latest.
             with_history=KEY_PREFIXES_KEEPING_OLD_VALUES,
         )
         self._node_id = -1 if node_id is None else node_id
@@ -237,7 +242,10 @@ class GroupCoordinator:
         )
 
     def fetch(self, request: FetchRequest) -> asyncio.Future[list[FetchedOffset]]:
-        """Return committed offsets, even of deleted topics; `is_current` tells them apart."""
+        """Return committed offsets, including those of deleted topics.
+
+        Use `is_current` to filter those out.
+        """
         return self._submit(
             request.group_id,
             lambda m, ticket, turn: m.fetch(request, ticket, turn),
@@ -259,7 +267,8 @@ class GroupCoordinator:
     def confirm_mirrored_offsets(self, topics: Sequence[str]) -> None:
         """Report that a mirror has copied all of the source's offsets in these topics.
 
-        Their offsets may then expire, unless `copy_offsets` renews them.
+        An offset in these topics may then expire, unless `copy_offsets` keeps restarting its
+        retention time.
         """
         for index in self.runtime.indexes:
             self.runtime.tell(index, lambda machine, turn: machine.mirrored.confirm(topics, turn))
@@ -368,12 +377,20 @@ class GroupCoordinator:
     def _submit(
         self, group_id: str, decide: Decide, *, may_be_empty: bool = False, may_create: bool = False
     ) -> asyncio.Future[Any]:
+        """Queue `decide` on the group's partition.
+
+        `may_be_empty` allows an empty group id. `may_create` means that the request may create the
+        group.
+        """
         try:
             _check_group_id(group_id, may_be_empty=may_be_empty)
         except ProtocolError as error:
             return failed_future(error.code, error.message or "")
+        # `budget.is_short` means that the broker is short of memory.
         if may_create and budget.is_short:
             decide = _limit_new_groups(group_id, decide)
+        # The wrapper delays errors that end a membership, until a committed record proves that this
+        # broker is still the coordinator.
         return self._router.submit(group_id, with_leadership_proof(decide))
 
     # ---- changes of metadata and leadership
@@ -403,12 +420,13 @@ class GroupCoordinator:
             return self._view
         state, version = self._metadata.state, self._view_version
         topics = [*state.topics.values()]
-        undeletable = {topic.topic_id: topic.name for topic, _ in state.undeletable_topics()}
+        # These are the deleted topics that can still be undeleted.
+        recoverable = {topic.topic_id: topic.name for topic, _ in state.undeletable_topics()}
         mirrored = state.mirrored_topics.copy()
         view = TopicsView(
             {t.name: (t.topic_id, len(t.partitions)) for t in paced(topics)},
             version,
-            undeletable,
+            recoverable,
             any(topic.undeleted_partition_count for topic in topics),
             {
                 topic.name: mirrored[topic.topic_id].since_timestamp_ms
@@ -432,17 +450,22 @@ class GroupCoordinator:
             )
 
     def _on_metadata(self, delta: MetadataDelta) -> None:
-        has_other_topics = delta.topics or delta.deleted or delta.purged or delta.snapshot
-        if has_other_topics or delta.acls or delta.mirrors:
+        topics_changed = delta.topics or delta.deleted or delta.purged or delta.snapshot
+        if topics_changed or delta.acls or delta.mirrors:
             self._view = None
             self._view_version += 1
-        if removed := {
+        if gone_for_good := {
             i: name for i, name in delta.deleted.items() if not self._exists_or_can_be_undeleted(i)
         }:
-            self._forget_topics(removed, just_now=True)
+            self._forget_topics(gone_for_good, just_now=True)
         if delta.purged:
             self._forget_topics(delta.purged, just_now=False)
-        if len(removed) < len(delta.deleted) or delta.purged or delta.undeleted or delta.snapshot:
+        if (
+            len(gone_for_good) < len(delta.deleted)
+            or delta.purged
+            or delta.undeleted
+            or delta.snapshot
+        ):
             self._move_offsets(delta)
 
     def _exists_or_can_be_undeleted(self, topic_id: Uuid) -> bool:
@@ -451,6 +474,9 @@ class GroupCoordinator:
         return topic_id in state.topics or topic_id in state.deleted_partitions
 
     def _move_offsets(self, delta: MetadataDelta) -> None:
+        """Make each shard move the offsets of deleted topics to a reserved topic name, and those of
+        undeleted topics back (kept_offsets.py).
+        """
         for index in self.runtime.indexes:
             self.runtime.tell(
                 index, lambda machine, turn: machine.move_offsets(turn, delta.deleted)
@@ -460,6 +486,11 @@ class GroupCoordinator:
                 self.runtime.tell(index, GroupMachine.move_offsets)
 
     def _forget_topics(self, deleted: Mapping[Uuid, str], *, just_now: bool) -> None:
+        """Make each shard delete the offsets of topics that are gone for good.
+
+        `just_now` means that the topics existed until this metadata change, so offsets without a
+        topic id are deleted too.
+        """
         for index in self.runtime.indexes:
             self.runtime.tell(
                 index,
@@ -478,7 +509,7 @@ class GroupCoordinator:
         apart. One call is not enough: the former coordinator may have stored offsets for a new
         topic that is not yet in this broker's metadata.
         """
-        suspected, self._unknown_topic_ids = self._unknown_topic_ids, set()
+        unknown_last_time, self._unknown_topic_ids = self._unknown_topic_ids, set()
 
         def forget(machine: GroupMachine, turn: Turn[Record]) -> None:
             unknown = {
@@ -487,7 +518,7 @@ class GroupCoordinator:
                 if topic_id != NIL_UUID and not self._exists_or_can_be_undeleted(topic_id)
             }
             self._unknown_topic_ids.update(unknown)
-            if vanished := {i: name for i, name in unknown.items() if i in suspected}:
+            if vanished := {i: name for i, name in unknown.items() if i in unknown_last_time}:
                 machine.forget_topics(vanished, turn, just_now=False)
 
         for index in self.runtime.indexes:

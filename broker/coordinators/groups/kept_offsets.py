@@ -8,6 +8,9 @@ when the topic is undeleted, and are deleted when it is purged. They do not expi
 The moves are computed from the stored offsets and the metadata alone, so a new coordinator
 completes any moves that its predecessor missed. The new coordinator's metadata is newer than that
 of any earlier leader of the partition.
+
+`pending` contains the offsets of open transactions. `deleted_name` builds a ``NAME/ID`` name, and
+`is_deleted_name` recognises one. `paced` lets the event loop run during a long loop.
 """
 
 from __future__ import annotations
@@ -48,19 +51,20 @@ def plan_offset_moves(
     """
     names = None if just_deleted is None else set(just_deleted.values())
     # An offset without a topic id belongs to the topic that had its name last.
-    owners = {
+    topic_id_by_name = {
         name: i for i, name in view.recoverable_deleted_topics.items() if name not in view.topics
     }
-    owners.update((name, topic_id) for topic_id, name in (just_deleted or {}).items())
+    topic_id_by_name.update((name, topic_id) for topic_id, name in (just_deleted or {}).items())
+    # No topic needs a move. Only leftover offsets under ``NAME/ID`` names are checked.
     if not view.recoverable_deleted_topics and not view.has_undeleted_topic:
         names = set()
     moves = OffsetMoves(is_waiting=_may_need_moves(pending, view, names))
-    written: dict[tuple[str, str, int], CommittedOffset] = {}
-    vacated: list[tuple[str, str, int]] = []
+    copies: dict[tuple[str, str, int], CommittedOffset] = {}
+    former_keys: list[tuple[str, str, int]] = []
     for group_id, name, index, committed in _candidate_offsets(store, names):
         topic_id = committed.topic_id
         if topic_id == NIL_UUID:
-            topic_id = owners.get(name, NIL_UUID)
+            topic_id = topic_id_by_name.get(name, NIL_UUID)
         target = _offset_topic_name(view, topic_id)
         if target == name or (target is None and not is_deleted_name(name)):
             continue
@@ -70,25 +74,25 @@ def plan_offset_moves(
             continue
         if target is not None:
             existing = store.of_group(group_id).get(target, {}).get(index)
-            existing = written.get((group_id, target, index), existing)
+            existing = copies.get((group_id, target, index), existing)
             moved = replace(committed, topic_id=topic_id, expire_timestamp_ms=None)
             if existing is None or _replaces_existing(moved, existing, target):
-                written[group_id, target, index] = moved
+                copies[group_id, target, index] = moved
         # A tombstone would also delete the open transaction's offset for this partition.
         if (name, index) in in_transactions:
             moves.is_waiting = True
         else:
-            vacated.append((group_id, name, index))
+            former_keys.append((group_id, name, index))
     # The records may span several batches, and a failure may leave only the first ones written. So
     # the order is: copies to NAME/ID, copies back to NAME, tombstones. No offset is then
     # overwritten or deleted before it is copied.
     for is_deleted in (True, False):
         moves.records += [
             OffsetRecord(*key, moved)
-            for key, moved in paced(written.items())
+            for key, moved in paced(copies.items())
             if is_deleted_name(key[1]) == is_deleted
         ]
-    moves.records += [OffsetRecord(*key, None) for key in paced(vacated) if key not in written]
+    moves.records += [OffsetRecord(*key, None) for key in paced(former_keys) if key not in copies]
     return moves
 
 
@@ -103,6 +107,7 @@ def _candidate_offsets(
 
 
 def _offset_topic_name(view: TopicsView, topic_id: Uuid) -> str | None:
+    """Return the name under which a topic's offsets belong, or None if the topic is unknown."""
     if topic_id in view.recoverable_deleted_topics:
         return deleted_name(view.recoverable_deleted_topics[topic_id], topic_id)
     return view.names.get(topic_id)
@@ -111,7 +116,7 @@ def _offset_topic_name(view: TopicsView, topic_id: Uuid) -> str | None:
 def _replaces_existing(moved: CommittedOffset, existing: CommittedOffset, target: str) -> bool:
     """Return whether a moved offset replaces the offset that is stored under `target`.
 
-    If both belong to one topic, the offset under the name that clients use is the newer.
+    If both belong to one topic, the offset under the plain ``NAME`` is the newer one, and wins.
     """
     return existing.topic_id != moved.topic_id or (is_deleted_name(target) and existing != moved)
 
@@ -119,6 +124,7 @@ def _replaces_existing(moved: CommittedOffset, existing: CommittedOffset, target
 def _may_need_moves(
     pending: PendingOffsets, view: TopicsView, names: Container[str] | None
 ) -> bool:
+    """Whether an open transaction has an offset that is not under its topic's current name."""
     open_names = {name for group_id in pending.groups for name, _ in pending.of_group(group_id)}
     return any(
         _offset_topic_name(view, committed.topic_id) not in (name, None)

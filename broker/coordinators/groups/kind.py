@@ -86,7 +86,10 @@ class RecordFormat(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class GroupContext:
-    """The state that all `GroupKind` objects of one partition of __consumer_offsets share."""
+    """The state that all `GroupKind` objects of one partition of __consumer_offsets share.
+
+    It also schedules the groups' deadlines.
+    """
 
     settings: GroupSettings
     topics: Callable[[], TopicsView]
@@ -101,6 +104,7 @@ class GroupContext:
     deadlines: Deadlines[str] = field(default_factory=Deadlines)
 
     def settings_of(self, group_id: str) -> GroupSettings:
+        """Return the broker's settings with the group's own overrides applied."""
         return self.settings.of_group(self.configs(group_id))
 
     def wake(self, group: Group) -> None:

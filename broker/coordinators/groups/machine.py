@@ -4,6 +4,9 @@ The runtime calls a method with (request, ticket, turn) for each request. The *t
 the request. The *turn* collects the records and responses, which the runtime then writes and sends.
 A request about one group is passed to the handler of the group's *kind*, that is, its group type
 (kind.py). Reads are requests too: their responses wait until the state that they read is committed.
+
+`pause` and `paced` let the event loop run during long work, and `@no_pauses` forbids that within a
+method. `self._context.wake(group)` schedules the group's next deadline.
 """
 
 from __future__ import annotations
@@ -62,11 +65,18 @@ OFFSETS_PER_DEADLINE_CALL: Final = 5_000
 
 
 class _OffsetMoveState(Enum):
-    """Whether offsets of deleted or undeleted topics must be renamed (kept_offsets.py)."""
+    """Whether offsets must still be moved to another topic name (kept_offsets.py).
+
+    While a deleted topic can be restored (*undeleted*), its offsets are stored under the name
+    ``NAME/ID``. A *move* writes an offset under that name or back under ``NAME``.
+    """
 
     DONE = auto()
     MISSED = auto()
-    """Offsets that were just loaded must be renamed. Until then, commits and fetches fail."""
+    """The loaded log has offsets that the former coordinator did not move.
+
+    Commits and fetches fail until the next `on_deadline` has attempted these moves.
+    """
     WAITING = auto()
     """A move waits for the end of a transaction."""
     DUE = auto()
@@ -101,8 +111,13 @@ class GroupMachine:
         configs: Callable[[str], Mapping[str, str]] = lambda group_id: {},
         has_mirrors: Callable[[], bool] = lambda: False,
     ) -> None:
-        """`topics` returns the current topics, and `configs` the current settings of a group."""
+        """Create an empty state.
+
+        `topics` returns the current topics, and `configs` the current settings of a group.
+        `has_mirrors` returns whether any topic is mirrored from another cluster.
+        """
         self.offsets = offsets = OffsetStore()
+        # The offsets of transactions that are still open.
         self.pending = pending = PendingOffsets()
         self._context = GroupContext(
             settings, topics, configs, lambda i: offsets.has(i) or bool(pending.of_group(i))
@@ -178,6 +193,7 @@ class GroupMachine:
 
     @no_pauses
     def replay_end(self, producer_id: int, *, is_commit: bool) -> bool:
+        """Apply a transaction's marker to some of its offsets. Returns True if more remain."""
         for number, record in self.pending.end(producer_id):
             if is_commit:
                 self.offsets.replay(record)
@@ -187,6 +203,7 @@ class GroupMachine:
         return self.pending.is_open(producer_id)
 
     def loaded(self, moment: DecisionTime) -> None:
+        """Start the deadlines, after the whole log has been replayed."""
         self._is_live = True
         for group in paced(self.groups.values()):
             self._kinds[group.kind].restore(group, moment.now_ms)
@@ -293,6 +310,10 @@ class GroupMachine:
 
     @property
     def mirrored(self) -> MirroredOffsets:
+        """The object that manages the offsets of topics that are mirrored from another cluster.
+
+        It is created on first use.
+        """
         if self._mirrored is None:
             from broker.coordinators.groups.mirrored_offsets import MirroredOffsets
 
@@ -302,7 +323,11 @@ class GroupMachine:
     def copy_offsets(
         self, group_id: str, copies: Sequence[OffsetCopy], ticket: RequestTicket, turn: Turn[Record]
     ) -> None:
-        """Respond with the result of `MirroredOffsets.copy`."""
+        """Store offsets that a mirror has copied from its source cluster.
+
+        The result is False if a local client uses an offset that differs, or if the group is a
+        share group.
+        """
         self._check_offsets_ready()
         group = self.groups.get(group_id) or ClassicGroup(group_id)
         turn.respond(ticket, self.mirrored.copy(group, copies, turn))
@@ -331,6 +356,11 @@ class GroupMachine:
     def forget_topics(
         self, deleted: Mapping[Uuid, str], turn: Turn[Record], *, just_now: bool
     ) -> None:
+        """Delete the offsets and other group state of the `deleted` topics.
+
+        `just_now` means that the latest metadata change deleted them, so offsets without a topic id
+        are deleted too.
+        """
         forget_topics(self.offsets, self.pending, deleted, turn, just_now=just_now)
         for group in self.groups.values():
             turn.records += group.forget_topics(deleted)
@@ -338,9 +368,11 @@ class GroupMachine:
     def move_offsets(
         self, turn: Turn[Record], just_deleted: Mapping[Uuid, str] | None = None
     ) -> None:
-        """Move the offsets of topics that were deleted, undeleted or purged.
+        """Move offsets to or from the name ``NAME/ID``, after topics were deleted or undeleted.
+        Delete the offsets of topics that can never be undeleted again.
 
-        See `plan_offset_moves`.
+        If `just_deleted` is None, all offsets are checked. Otherwise only the offsets under these
+        topics' names and under ``NAME/ID`` names are checked.
         """
         moves = plan_offset_moves(self.offsets, self.pending, self._context.topics(), just_deleted)
         turn.records += moves.records
@@ -459,9 +491,9 @@ class GroupMachine:
             pause()
             group = self.groups.get(group_id)
             if group is not None:
-                before = len(turn.records)
+                record_count = len(turn.records)
                 self._kinds[group.kind].expire(group, turn)
-                if group.is_gone and len(turn.records) == before:
+                if group.is_gone and len(turn.records) == record_count:
                     del self.groups[group_id]
         # Schedule the groups again only after the loop. A group's deadline may stay in the past
         # until its records are replayed, so the loop would otherwise pop the same group again.
@@ -495,7 +527,8 @@ class GroupMachine:
             self._after_decision(group.group_id, turn)
 
     def _adopt_restored_state(self, turn: Turn[Record]) -> None:
-        """Remove all members and renew the offsets of a state that was restored from a backup.
+        """Remove all members and restart the retention time of all offsets, after a restore from a
+        backup.
 
         The `RestoreMark` is cleared last, so all of this is repeated after an interruption.
         """
@@ -504,16 +537,20 @@ class GroupMachine:
         turn.append(RestoreMark(is_set=False))
 
     def _apply_retention(self, turn: Turn[Record]) -> None:
-        """Apply retention to some of the groups. A new round starts every check interval."""
+        """Delete the expired offsets of some of the groups. A pass over all groups starts every
+        check interval.
+        """
         checked_count = 0
         now_ms = turn.moment.now_ms
         for group_id in self._sweep.part(self._group_ids, GROUPS_PER_TURN, now_ms):
             group = self._find(group_id)
             if group is None or self.pending.of_group(group_id):
                 continue  # the group is gone, or a transaction uses it
-            spared = self.mirrored.renew(group_id, turn) if self._has_mirrors() else ()
+            # If a mirror has stopped reporting on a topic, `renew` keeps that topic's offsets from
+            # expiring, and returns the topic's name.
+            protected_topics = self.mirrored.renew(group_id, turn) if self._has_mirrors() else ()
             checked_count += expire_offsets_and_group(
-                group, self.offsets, turn, self._settings, spared
+                group, self.offsets, turn, self._settings, protected_topics
             )
             if checked_count > OFFSETS_PER_DEADLINE_CALL:
                 break

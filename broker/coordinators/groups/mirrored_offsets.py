@@ -34,6 +34,8 @@ RENEWALS_PER_RETENTION: Final = 8
 
 
 class OffsetCopy(NamedTuple):
+    """A committed offset from the source cluster, with the period in which the link read it."""
+
     topic: str
     partition: int
     period: int
@@ -81,7 +83,7 @@ class MirroredOffsets:
         if group.kind == "share":
             return False
         in_use = group.topics_in_use()
-        stored, is_equal = self._store.of_group(group.group_id), True
+        stored, matches_source = self._store.of_group(group.group_id), True
         pending = self._pending.of_group(group.group_id)
         for copy in paced(copies):
             topic_id = view.topics[copy.topic][0]
@@ -89,9 +91,13 @@ class MirroredOffsets:
             if old is not None and old.topic_id != topic_id:
                 new = old = None
             is_pending = (copy.topic, copy.partition) in pending
-            is_read = in_use is None or copy.topic in in_use
-            if is_pending or is_read or (old is not None and old.mirror_period == copy.period):
-                is_equal &= old is not None and old.offset == copy.offset
+            is_subscribed = in_use is None or copy.topic in in_use
+            if (
+                is_pending
+                or is_subscribed
+                or (old is not None and old.mirror_period == copy.period)
+            ):
+                matches_source &= old is not None and old.offset == copy.offset
             else:
                 offset = copy.capped_offset(None if old is None else old.offset)
                 if old is None or (old.offset, old.metadata) != (offset, copy.metadata):
@@ -101,7 +107,7 @@ class MirroredOffsets:
                 new = self._renew_if_due(new, timestamp_ms)
                 if new is not old:
                     turn.append(OffsetRecord(group.group_id, copy.topic, copy.partition, new))
-        return is_equal
+        return matches_source
 
     def stamp_commits_with_mirror_period(self, turn: Turn[Record]) -> None:
         """Add the current period to the commits in `turn`, so that the link does not overwrite

@@ -3,6 +3,8 @@
 Expiry follows KIP-211. Functions that change offsets append records to a *turn*, which collects the
 effects of one request or deadline; the runtime then writes the records and calls `replay`. A
 *pending* offset belongs to a transaction that is still open.
+
+`pause` and `paced` let the event loop run during long loops.
 """
 
 from __future__ import annotations
@@ -117,16 +119,17 @@ def fetch(
     """Return the committed offsets of the requested partitions, or all offsets of the group."""
     group_id = request.group_id
     topics = store.of_group(group_id)
-    unstable = pending.of_group(group_id)
+    # An offset is unstable if an open transaction may still change it (KIP-447).
+    unstable_partitions = pending.of_group(group_id)
     if request.topics is None:
         fetched = [
-            FetchedOffset(topic, index, offset, (topic, index) in unstable)
+            FetchedOffset(topic, index, offset, (topic, index) in unstable_partitions)
             for topic, partitions in topics.items()
             for index, offset in paced(partitions.items())
         ]
         return fetched + [
             FetchedOffset(topic, index, None, is_unstable=True)
-            for topic, index in paced(unstable)
+            for topic, index in paced(unstable_partitions)
             if index not in topics.get(topic, ())
         ]
     return [
@@ -134,7 +137,7 @@ def fetch(
             topic,
             partition,
             topics.get(topic, {}).get(partition),
-            (topic, partition) in unstable,
+            (topic, partition) in unstable_partitions,
         )
         for topic, partitions in request.topics
         for partition in paced(partitions)
@@ -152,8 +155,9 @@ def forget_topics(
     """Append tombstones for the offsets of deleted topics, including those of open transactions.
 
     An offset that was committed for a new topic of the same name has another topic id, and stays.
-    Offsets without an id are deleted only if the topic was deleted `just_now`. If the deletion was
-    earlier, such offsets may belong to a new topic with the same name.
+    Offsets without an id are deleted only if `just_now` is set, which means that the latest
+    metadata change deleted the topic. If the deletion was earlier, such offsets may belong to a new
+    topic with the same name.
     """
     ids: dict[str, set[Uuid]] = {}
     for topic_id, topic in deleted.items():  # a name may have been deleted more than once
@@ -248,6 +252,10 @@ def expire_offsets_and_group(
 
     An empty group without offsets is deleted at the same time. All times are wall times, since they
     are compared with times that other brokers have stored.
+
+    "After both that and the commit" counts from the later of two times: when the group became
+    empty, and when the offset was committed. `spared` contains the names of mirrored topics whose
+    offsets must be kept.
     """
     group_id = group.group_id
     in_use = group.topics_in_use()

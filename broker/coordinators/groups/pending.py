@@ -51,9 +51,9 @@ class PendingOffsets:
             return
         for producer_id in self._producers_by_group.get(record.group_id, {}).get(key, ()):
             records = self._records[producer_id]
-            other, _ = records[record.group_id, key]
-            if number is None or other < number:
-                records[record.group_id, key] = (other, None)
+            pending_number, _ = records[record.group_id, key]
+            if number is None or pending_number < number:
+                records[record.group_id, key] = (pending_number, None)
 
     def _forget(self, group_id: str, key: _Key) -> None:
         partitions = self._producers_by_group.get(group_id, {})

@@ -57,6 +57,7 @@ _FORMAT_OF_KEY: Final[dict[int, RecordFormat]] = {}
 
 
 def _add_formats(kinds: Kinds) -> None:
+    """Register the record formats of these group types. Rare types are added on first use."""
     for kind in kinds:
         _FORMATS[kind.name] = kind.record_format
         _FORMAT_OF_KEY.update(dict.fromkeys(kind.record_format.KEY_VERSIONS, kind.record_format))
@@ -109,12 +110,17 @@ def _decode_key_fast(key: bytes) -> tuple[str, str, int] | None:
     exists because a coordinator that takes over a partition decodes hundreds of thousands of
     keys."""
     try:
-        end = 4 + _KEY_HEADER.unpack_from(key)[1]
-        topic_end = end + 2 + VERSION_STRUCT.unpack_from(key, end)[0]
-        if not 4 <= end <= topic_end - 2 or topic_end + 4 != len(key):
+        # The layout is: version int16, length int16, group, length int16, topic, partition int32.
+        group_end = 4 + _KEY_HEADER.unpack_from(key)[1]
+        topic_end = group_end + 2 + VERSION_STRUCT.unpack_from(key, group_end)[0]
+        if not 4 <= group_end <= topic_end - 2 or topic_end + 4 != len(key):
             return None
         partition: int = _INT32.unpack_from(key, topic_end)[0]
-        return str(key[4:end], "utf-8"), str(key[end + 2 : topic_end], "utf-8"), partition
+        return (
+            str(key[4:group_end], "utf-8"),
+            str(key[group_end + 2 : topic_end], "utf-8"),
+            partition,
+        )
     except (struct.error, UnicodeDecodeError):
         return None
 
@@ -128,6 +134,8 @@ def _decode_offset_fast(data: bytes) -> CommittedOffset | None:
     version, offset, leader_epoch, size = _VALUE_HEADER.unpack_from(data)
     if version != _OFFSET_VALUE_WITH_TOPIC_ID or not 0 < size < 128:
         return None
+    # The header has 15 bytes, and `size` is the length of the metadata plus 1. After the metadata,
+    # 27 bytes follow: the timestamp (8), the tag (3) and the topic id (16).
     end = 14 + size
     if len(data) != end + 27 or data[end + 8 : end + 11] != _TOPIC_ID_TAG:
         return None

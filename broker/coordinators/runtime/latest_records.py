@@ -58,11 +58,14 @@ class LatestRecords:
             partial(deque, maxlen=OLD_VALUES_PER_KEY_MAX)
         )
         self.record_count = 0
+        # Maps each key to (base offset of its batch, value).
         self._latest: _ValuesByKey = {}
+        # The same mapping for each open transaction, by producer id.
         self._open: dict[int, _ValuesByKey] = {}
 
     def add(self, data: bytes, offset: int) -> int:
-        """Add the records from `offset` on from whole batches. Return the offset after them.
+        """Add the records of the batches in `data`, except those below `offset`. Return the next
+        offset.
 
         Raises DecodeError if a batch is damaged.
         """

@@ -82,6 +82,7 @@ async def replay_log(
 
     while offset < partition.log_end_offset:
         before = offset
+        # If a batch is being repaired, the read waits for at most `REPAIR_WAIT_MS`.
         data = await run_lookup(read, REPAIR_WAIT_MS)
         offset = await Work(partial(latest.add if is_compacted else replay.batches, data, offset))
         if offset == before:

@@ -78,6 +78,7 @@ class CoordinatorRuntime(Generic[MachineT]):
         self._shards: dict[int, Shard[MachineT]] = {}
         self.counts: Counter[tuple[str, str]] = Counter()
         """The metrics of the machines: (what, label) → how many."""
+        # How long each successful load of a shard took.
         self.loads = DurationHistogram()
         self.load_failures = 0
         self.loaded_records = 0
@@ -197,7 +198,9 @@ class CoordinatorRuntime(Generic[MachineT]):
         return future
 
     def tell(self, index: int, decide: Callable[[MachineT, Turn[Any]], None]) -> bool:
-        """Run a decision without a response. Return False if the partition is not active here."""
+        """Run a decision that no request waits for. Return False if the partition is not active
+        here.
+        """
         shard = self._shards.get(index)
         return shard is not None and shard.tell(decide)
 
@@ -210,8 +213,10 @@ class CoordinatorRuntime(Generic[MachineT]):
 
     def on_deadline(self, now_ms: int) -> list[Shard[MachineT]]:
         """Do a bounded part of the due work. Returns the shards that it has visited."""
+        # Pop due partitions until `pop_due` returns None.
         indexes = iter(partial(self._deadlines.pop_due, now_ms), None)
         due = [self._shards[index] for index in indexes if index in self._shards]
+        # This self-check runs only with CHECK_OTTLA_STATE=1. It raises if a due shard was missed.
         if checked.is_on:
             checked.compare(self.topic, [], self._missed_deadlines(due, now_ms))
         for shard in due:
@@ -220,6 +225,10 @@ class CoordinatorRuntime(Generic[MachineT]):
         return due
 
     def _missed_deadlines(self, due: list[Shard[MachineT]], now_ms: int) -> list[int]:
+        """Return the shards that are due but are not in `due`.
+
+        Any such shard is a bug in the scheduling.
+        """
         others = (
             shard for shard in self._shards.values() if shard not in due and not shard.is_busy
         )

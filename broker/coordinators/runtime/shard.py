@@ -6,6 +6,10 @@ each request by a *ticket*. A *step* runs one decision, appends its records to t
 them on the machine. The responses are sent once the records are committed.
 
 A long step may *pause*, which lets the event loop run other tasks. Steps never overlap.
+
+`pause(n)` counts `n` units of work, and lets other tasks run if the time slice is used up. Work
+never pauses within its first `STEPS_BEFORE_FIRST_PAUSE` units. `@no_pauses` forbids `pause` within
+a function. Such a function can be a generator (`Steps`) that yields where its caller may pause.
 """
 
 from __future__ import annotations
@@ -86,7 +90,7 @@ class Shard(Generic[MachineT]):
     """A state machine with three states. All methods run on the event loop and return at once.
 
         LOADING   `machine` is None: the log is being replayed, or will be at `retry_at_ms`
-        ACTIVE    `machine` has exactly the state of the log up to `tail`
+        ACTIVE    `machine` has exactly the state of the log up to the offset `tail`
         CLOSED    the leader epoch has ended
 
     A failed append leads from ACTIVE back to LOADING, because the machine and the log may differ.
@@ -208,6 +212,7 @@ class Shard(Generic[MachineT]):
         return self.partition.is_leader and self.partition.leader_epoch == self.leader_epoch
 
     def _on_done(self, ticket: RequestTicket, future: asyncio.Future[Any]) -> None:
+        """If the client has cancelled a waiting request, report that to the machine."""
         if not future.cancelled() or self._waiting.pop(ticket, None) is None:
             return
         self.tell(lambda machine, turn: machine.abandon(ticket, turn))
@@ -217,6 +222,7 @@ class Shard(Generic[MachineT]):
     def _queue(self, step: Callable[[], None]) -> None:
         self._steps.append(step)
         if len(self._steps) == 1:
+            # This runs the steps at once. If one pauses, a task runs the rest.
             detach(self._run_queued_steps)
 
     def _run_queued_steps(self) -> None:
@@ -278,6 +284,7 @@ class Shard(Generic[MachineT]):
         """
         end = self.tail
         producer = turn.producer
+        # `part_ends` collects the positions of the records after which this generator yields.
         builder, part_bytes, part_ends = BatchBuilder(), 0, set()
         try:
             for number, record in enumerate(turn.records):
@@ -359,7 +366,9 @@ class Shard(Generic[MachineT]):
     # ---- responses
 
     def _respond(self, responses: list[tuple[RequestTicket, object]], seen_offset: int) -> None:
-        """Send responses once everything that their decisions saw is committed."""
+        """Send responses once the high watermark has reached `seen_offset`, the end of what their
+        decision saw.
+        """
         outcomes = []
         for ticket, result in responses:
             future = self._waiting.pop(ticket, None)
@@ -439,6 +448,7 @@ class Shard(Generic[MachineT]):
 
     def _decision_time(self) -> DecisionTime:
         timestamp_ms = self._clock.timestamp_ms()
+        # This is how far the local wall clock is ahead of the time that the cluster has confirmed.
         unconfirmed_ms = max(timestamp_ms - expiry_timestamp_ms(self._clock), 0)
         return DecisionTime(self._clock.now_ms(), timestamp_ms, unconfirmed_ms)
 

@@ -24,6 +24,8 @@ Later batches of the producer for this partition wait in a queue, in order (SAFE
 response is valid only for batches of the same origin. If a batch has another epoch or transactional
 id, the leader asks again when this batch is first in the queue. After a refusal, later batches are
 refused until the producer has sent the refused batch again.
+
+The code also calls an admission a *verification*.
 """
 
 from __future__ import annotations
@@ -226,6 +228,7 @@ class TransactionVerifier:
             )
         future: asyncio.Future[Appended] = asyncio.get_running_loop().create_future()
         copy = memoryview(bytearray(batch))
+        # `prepared` may refer to the borrowed buffer. Make it refer to the copy instead.
         if prepared is not None and prepared.outcome is batch:
             prepared = PreparedBatch(prepared.header, copy)
         queue.append(_WaitingBatch(copy, prepared, origin, sequence, future))
@@ -264,6 +267,7 @@ class TransactionVerifier:
                 if done.cancelled()
                 else done.result()[topic_partition]
             )
+            # This is False if a marker has invalidated the admission meanwhile.
             is_admitted = partition.admissions.is_admitted(admission)
             partition.admissions.end(admission)
             if code is ErrorCode.NONE and not is_admitted:
@@ -384,6 +388,7 @@ class TransactionVerifier:
             )
 
     def _was_resent(self, key: _Key, refused: _RefusedBatch) -> bool:
+        """Whether the refused batch, or an earlier one, is waiting in the queue again."""
         return any(
             waiting.origin.producer_epoch == refused.producer_epoch
             and waiting.sequence <= refused.sequence
@@ -391,10 +396,11 @@ class TransactionVerifier:
         )
 
     def _note_refused(self, key: _Key, origin: BatchOrigin, sequence: int) -> None:
-        known = self._refused.pop(key, None)
-        if known is not None and known.producer_epoch >= origin.producer_epoch:
-            if known.producer_epoch > origin.producer_epoch or known.sequence <= sequence:
-                self._refused[key] = known
+        """Remember the producer's earliest refused batch in its newest epoch."""
+        earlier = self._refused.pop(key, None)
+        if earlier is not None and earlier.producer_epoch >= origin.producer_epoch:
+            if earlier.producer_epoch > origin.producer_epoch or earlier.sequence <= sequence:
+                self._refused[key] = earlier
                 return
         elif len(self._refused) >= REFUSED_BATCHES_MAX:
             del self._refused[next(iter(self._refused))]

@@ -51,7 +51,7 @@ class CommitHold:
     partition of __transaction_state without knowing it. After the release, the caller must
     therefore compare the leader epochs with metadata that is proven to be current.
 
-    `complete_soon` makes the coordinator look for decided transactions.
+    `complete_soon` is called when a hold ends. It makes the coordinator write the delayed markers.
     """
 
     def __init__(
@@ -102,19 +102,21 @@ class CommitHold:
             token, decided, loop.call_later(HOLD_MS_MAX / 1000, self._end_hold)
         )
         try:
-            left = decided
-            while left:
+            unfinished = decided
+            while unfinished:
                 if loop.time() >= deadline:
-                    self._stuck_commits = left
-                    raise _incomplete_commit_error(left)
+                    self._stuck_commits = unfinished
+                    raise _incomplete_commit_error(unfinished)
                 await asyncio.sleep(POLL_MS / 1000)
                 if self._hold is not hold or self._machines() != machines:
                     raise _unavailable_error("the hold has ended, or a coordinator has moved")
-                left = _unfinished_commits(left, machines)
+                unfinished = _unfinished_commits(unfinished, machines)
         except BaseException:
             if self._hold is hold:
                 self._end_hold()
             raise
+        # `decided` is also `hold.draining`. Emptying it shows `release` that the wait has
+        # succeeded.
         decided.clear()
         return self._leader_epochs()
 

@@ -5,6 +5,8 @@ and a *turn* collects the resulting records and responses. A transaction is *pre
 commit or abort is decided. The coordinator then *claims* it, which means that a task takes on
 writing its markers. An id is *restored* if it was copied from the backup of another cluster, the
 *old cluster*.
+
+`paced` lets the event loop run during a long loop, and `@no_pauses` forbids that within a method.
 """
 
 from __future__ import annotations
@@ -99,6 +101,8 @@ class TransactionMachine:
 
     def __init__(self, settings: TransactionSettings) -> None:
         self.transactions: dict[str, StoredTransaction] = {}
+        # The mark of the last restore from a backup. The old cluster's producer ids are below its
+        # `producer_id_end`.
         self.mark = RestoreMark()
         self._settings = settings
         self._prepared: dict[str, None] = {}
@@ -117,7 +121,7 @@ class TransactionMachine:
         """
         self._is_live = False
         self._sweep = Sweep(settings.cleanup_interval_ms)
-        """Finds ids that nobody uses."""
+        """Tracks which ids the periodic search for unused ids has yet to check."""
 
     # ---- the log
 
@@ -173,6 +177,10 @@ class TransactionMachine:
     # ---- requests
 
     def init(self, request: InitRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
+        """Handle InitProducerId.
+
+        A restored id starts anew, unless a producer of the old cluster asks.
+        """
         stored = self.transactions.get(request.transactional_id)
         with _with_leadership_proof(turn):
             if stored is not None and stored.is_restored:
@@ -182,6 +190,7 @@ class TransactionMachine:
             decide_init(stored, request, ticket, turn)
 
     def add(self, request: AddRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
+        """Add partitions to a transaction, or verify that it contains them."""
         stored = self.transactions.get(request.transactional_id)
         with _with_leadership_proof(turn):
             self._check_not_restored(stored, request.identity)
@@ -199,6 +208,7 @@ class TransactionMachine:
         self._added_offsets[transactional_id] = end_offset
 
     def end(self, request: EndRequest, ticket: RequestTicket, turn: Turn[Record]) -> None:
+        """Handle EndTxn."""
         stored = self.transactions.get(request.transactional_id)
         if stored and stored.is_restored and restored.is_repeated_commit(stored, request):
             turn.respond(ticket, identity_of(stored))
@@ -216,6 +226,8 @@ class TransactionMachine:
         """Append the restored transactional ids that are not in use, and the restore mark.
 
         The expiry time of each id restarts.
+
+        `new` has the records to append. The mark is the record without a transaction.
         """
         for record in new:
             if record.transaction is None:
@@ -300,7 +312,7 @@ class TransactionMachine:
 
     def list_transactions(self, ticket: RequestTicket, turn: Turn[Record]) -> None:
         """Respond with a list of TransactionListing."""
-        now_ms = turn.moment.timestamp_ms
+        timestamp_ms = turn.moment.timestamp_ms
         turn.respond(
             ticket,
             [
@@ -308,7 +320,7 @@ class TransactionMachine:
                     name,
                     stored.producer_id,
                     stored.state.shown,
-                    max(now_ms - stored.start_timestamp_ms, 0)
+                    max(timestamp_ms - stored.start_timestamp_ms, 0)
                     if stored.start_timestamp_ms >= 0
                     else 0,
                 )

@@ -163,25 +163,29 @@ class MarkerSender:
         on_retry: Callable[[], object] = lambda: None,
     ) -> bool:
         """Write every marker. Returns False if `is_current` becomes false, or if a partition has
-        seen a later coordinator. `on_retry` is called after each attempt that failed."""
+        seen a later coordinator. `on_retry` is called after each attempt that failed.
+
+        `is_current` returns whether this broker is still the coordinator in `coordinator_epoch`.
+        """
         stored = prepared.transaction
         marker = TransactionMarker(
             stored.producer_id,
             stored.producer_epoch,
             coordinator_epoch,
             is_commit=stored.state is TransactionState.PREPARE_COMMIT,
+            # With transaction.version 2, the marker carries the producer's next epoch (KIP-890).
             is_bumped=stored.client_version >= TRANSACTION_VERSION_2,
         )
-        left = set(stored.partitions)
+        unconfirmed = set(stored.partitions)
         backoff = Backoff(first_ms=20, max_ms=1_000)
         while True:
-            by_leader = self._group_by_leader(left)
+            by_leader = self._group_by_leader(unconfirmed)
             if by_leader:
                 try:
-                    await self._send_to_leaders(marker, by_leader, left)
+                    await self._send_to_leaders(marker, by_leader, unconfirmed)
                 except _CoordinatorFenced:
                     return False
-            if not left and await self._store_missed_markers(stored, marker):
+            if not unconfirmed and await self._store_missed_markers(stored, marker):
                 return True
             if not is_current():
                 return False
@@ -190,7 +194,7 @@ class MarkerSender:
                 logger.info(
                     "transactional id %s: %d partitions still lack their marker",
                     prepared.transactional_id,
-                    len(left),
+                    len(unconfirmed),
                 )
             await asyncio.sleep(backoff.next_seconds())
             if not is_current():
@@ -208,27 +212,27 @@ class MarkerSender:
                 return False
         return True
 
-    def _group_by_leader(self, left: set[TopicPartition]) -> dict[int, list[TopicPartition]]:
-        """Return the partitions in `left` by leader, and remove the deleted ones from `left`."""
+    def _group_by_leader(self, unconfirmed: set[TopicPartition]) -> dict[int, list[TopicPartition]]:
+        """Return `unconfirmed` grouped by leader, and remove deleted partitions from it."""
         state = self._metadata.state
-        found: dict[int, list[TopicPartition]] = {}
-        for topic, index in [*left]:
-            known = state.topic_named(topic)
-            if known is None or index >= len(known.partitions):
-                left.discard((topic, index))
+        by_leader: dict[int, list[TopicPartition]] = {}
+        for topic, index in [*unconfirmed]:
+            topic_metadata = state.topic_named(topic)
+            if topic_metadata is None or index >= len(topic_metadata.partitions):
+                unconfirmed.discard((topic, index))
                 continue
-            leader_id = known.partitions[index].leader_id
+            leader_id = topic_metadata.partitions[index].leader_id
             if leader_id is not None:
-                found.setdefault(leader_id, []).append((topic, index))
-        return found
+                by_leader.setdefault(leader_id, []).append((topic, index))
+        return by_leader
 
     async def _send_to_leaders(
         self,
         marker: TransactionMarker,
         by_leader: Mapping[int, Sequence[TopicPartition]],
-        left: set[TopicPartition],
+        unconfirmed: set[TopicPartition],
     ) -> None:
-        """Send the marker to every leader once, and remove the confirmed partitions from `left`."""
+        """Send the marker to every leader once. Confirmed partitions leave `unconfirmed`."""
         responses = await asyncio.gather(
             *(
                 self._outbox(leader_id).write(
@@ -248,7 +252,7 @@ class MarkerSender:
                 if code is ErrorCode.TRANSACTION_COORDINATOR_FENCED:
                     raise _CoordinatorFenced
                 if code in _MARKER_WRITTEN_CODES:
-                    left.discard(partition)
+                    unconfirmed.discard(partition)
 
     def _outbox(self, broker_id: int) -> _Outbox:
         outbox = self._outboxes.get(broker_id)
@@ -261,12 +265,15 @@ def _missed_markers(
     state: ClusterState, stored: StoredTransaction, marker: TransactionMarker
 ) -> Iterator[MissedMarker]:
     """Yield the markers for deleted topics to which the transaction may have written."""
+    # These are the deleted topics that can still be undeleted.
     for topic, undeletion in state.undeletable_topics():
-        is_later = stored.start_timestamp_ms > undeletion.deleted_timestamp_ms + CLOCK_SKEW_MS_MAX
-        if is_later and topic.name in state.topic_ids:
+        began_after_deletion = (
+            stored.start_timestamp_ms > undeletion.deleted_timestamp_ms + CLOCK_SKEW_MS_MAX
+        )
+        if began_after_deletion and topic.name in state.topic_ids:
             continue  # The transaction wrote to the new topic of this name.
         partitions = state.deleted_partitions[topic.topic_id]
-        known = state.missed_markers.get(topic.topic_id, {})
+        stored_markers = state.missed_markers.get(topic.topic_id, {})
         for name, index in stored.partitions:
             if name == topic.name and index < len(partitions):
                 missed = MissedMarker(
@@ -278,7 +285,7 @@ def _missed_markers(
                     marker.coordinator_epoch,
                     marker.is_commit,
                 )
-                if missed.key not in known.get(index, ()):
+                if missed.key not in stored_markers.get(index, ()):
                     yield missed
 
 

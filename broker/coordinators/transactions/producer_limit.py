@@ -58,7 +58,10 @@ _LIMIT_SETTING: Final = "ottla.producer.state.max.entries"
 
 
 class ProducerLimit:
-    """The producer state of all replicas of a broker. `partitions` returns the replicas."""
+    """The producer state of all replicas of a broker. `partitions` returns the replicas.
+
+    `ageing` runs the regular expiry of producers, and counts them.
+    """
 
     def __init__(
         self,
@@ -71,6 +74,7 @@ class ProducerLimit:
         self._ageing = ageing
         self._idle_ms_min = settings.producer_idle_ms_min
         self._clock = clock
+        # The earliest time of the next search for idle entries, in monotonic ms.
         self._search_due_ms = 0
         self._limit_reached_ms: int | None = None
         self._reached_expiration_ms = 0
@@ -81,15 +85,16 @@ class ProducerLimit:
         self.entries = 0
         self.is_full = False
         """Whether the limit is reached. While it is not, `check` need not be called."""
+        # The totals of forgotten entries and of refused batches.
         self.forgotten = 0
         self.refused = 0
 
     async def run(self) -> None:
         """Enforce the limit until cancelled."""
         while True:
-            times = (self.entries_max - self.entries) // _NEW_ENTRIES_PER_INTERVAL_MAX
+            intervals_to_limit = (self.entries_max - self.entries) // _NEW_ENTRIES_PER_INTERVAL_MAX
             await asyncio.sleep(
-                min(max(times, 1) * COUNT_INTERVAL_MS, _COUNT_INTERVAL_MS_MAX) / 1000
+                min(max(intervals_to_limit, 1) * COUNT_INTERVAL_MS, _COUNT_INTERVAL_MS_MAX) / 1000
             )
             await self.enforce()
 
@@ -115,6 +120,7 @@ class ProducerLimit:
             )
 
     def problems(self) -> Iterator[Problem]:
+        """Yield a problem if the limit was reached within `PROBLEM_DURATION_MS`."""
         if (
             self._limit_reached_ms is None
             or self._clock.now_ms() - self._limit_reached_ms >= PROBLEM_DURATION_MS
@@ -164,6 +170,7 @@ class ProducerLimit:
             if partition.log is not None and (size := len(partition.log.producers)):
                 sizes[partition] = size
 
+        # `for_each` lets other tasks run in between.
         await for_each(self._partitions(), count)
         self.entries = sum(sizes.values())
         if self.entries >= self.entries_max:
@@ -175,19 +182,22 @@ class ProducerLimit:
                 await self._forget_idle([*sizes])
 
     async def _forget_idle(self, partitions: Sequence[Partition]) -> None:
-        wanted = self.entries - self.entries_max * 9 // 10
+        """Forget the longest-idle entries, until a tenth of the limit is free or no idle entry is
+        left.
+        """
+        excess_count = self.entries - self.entries_max * 9 // 10
         timestamp_ms = self._clock.timestamp_ms()
-        by_idle_s: Counter[int] = Counter()
+        counts_by_idle_s: Counter[int] = Counter()
         async for _, _, idle_ms in self._idle_entries(partitions, timestamp_ms):
-            by_idle_s[idle_ms // 1000] += 1
-        found = idle_s_min = 0
-        for idle_s_min in sorted(by_idle_s, reverse=True):
-            found += by_idle_s[idle_s_min]
-            if found >= wanted:
+            counts_by_idle_s[idle_ms // 1000] += 1
+        idle_count = idle_s_min = 0
+        for idle_s_min in sorted(counts_by_idle_s, reverse=True):
+            idle_count += counts_by_idle_s[idle_s_min]
+            if idle_count >= excess_count:
                 break
-        if found < wanted:
+        if idle_count < excess_count:
             self._search_due_ms = self._clock.now_ms() + self.entries // _ENTRIES_PER_BACKOFF_MS
-        if not found:
+        if not idle_count:
             return
         count = 0
         async for log, producer_id, idle_ms in self._idle_entries(partitions, timestamp_ms):

@@ -86,6 +86,9 @@ class TransactionCoordinator:
 
     `take_producer_id` returns an unused producer id. If it fails, clients get
     COORDINATOR_NOT_AVAILABLE.
+
+    `note_missed` lets the controller store the markers for deleted topics that may still be
+    restored.
     """
 
     def __init__(
@@ -126,6 +129,7 @@ class TransactionCoordinator:
         self._sender = MarkerSender(channel, metadata, note_missed)
         self.on_offsets_sent: Callable[[str], None] = lambda transactional_id: None
         """Called when a group's coordinator asks about the offsets of a transaction."""
+        # Tracks each producer's newest connection, to detect late requests from an older one.
         self.connections = ProducerConnections()
         self.offset_connections = ProducerConnections()
         """The connections of TxnOffsetCommit requests. A producer may have a separate connection to
@@ -135,6 +139,7 @@ class TransactionCoordinator:
         self._partitions_to_complete: set[int] = set()
         """Partitions with unclaimed transactions. `_has_decided` is set while there are any."""
         self.commit_hold = CommitHold(self.runtime, self._requeue_all_partitions)
+        # Requests that begin a transaction while the previous one is still being completed.
         self._waiting = WaitingRequests()
         self._backlog = Backlog()
         """The completions that are under way, as (partition, leader epoch, transactional id)."""
@@ -182,6 +187,7 @@ class TransactionCoordinator:
 
             def init(machine: TransactionMachine, ticket: RequestTicket, turn: Turn[Any]) -> None:
                 if transactional_id not in machine.transactions:
+                    # This raises a retriable error if the broker is short of memory.
                     budget.check_may_add_state("transactional ids")
                 machine.init(request, ticket, turn)
 
@@ -211,16 +217,16 @@ class TransactionCoordinator:
         submit = partial(
             self._submit, transactional_id, lambda m, ticket, turn: m.add(request, ticket, turn)
         )
-        before = None if verify_only else self._stored_transaction(transactional_id)
-        if before is None or before.state is TransactionState.ONGOING:
+        stored = None if verify_only else self._stored_transaction(transactional_id)
+        if stored is None or stored.state is TransactionState.ONGOING:
             return submit()
-        is_early = before.state.is_prepared
-        added = self._waiting.add(transactional_id, submit) if is_early else submit()
+        previous_is_completing = stored.state.is_prepared
+        added = self._waiting.add(transactional_id, submit) if previous_is_completing else submit()
         if not self._backlog.is_behind:
             return added
         # Delay by at most a tenth of the transaction's time-out. The time-out is already running,
         # and its expiry would fence the producer.
-        return asyncio.ensure_future(self._delay_for_backlog(added, before.timeout_ms // 10))
+        return asyncio.ensure_future(self._delay_for_backlog(added, stored.timeout_ms // 10))
 
     async def _delay_for_backlog(
         self, added: Awaitable[list[ErrorCode]], delay_ms_max: int
@@ -276,7 +282,10 @@ class TransactionCoordinator:
     async def _with_producer_id(
         self, transactional_id: str, decide: Callable[[int | None], _Decide]
     ) -> ProducerIdentity:
-        """Run a decision. If it needs a new producer id, run it again with one."""
+        """Run a decision. If it needs a new producer id, run it again with one.
+
+        `decide(id)` builds the decision for an unused producer id, or for None.
+        """
         result = await self._submit(transactional_id, decide(None))
         if isinstance(result, NeedsProducerId):
             try:
@@ -341,6 +350,7 @@ class TransactionCoordinator:
             self._has_decided.set()
 
     def _requeue_partition(self, index: int, transactional_id: str | None = None) -> None:
+        """Let the partition's decided transactions be claimed again: all, or only this id's."""
         if (machine := self.runtime.machine_at(index)) is not None:
             machine.unclaim(transactional_id)
             self._queue_if_decided(index, machine)

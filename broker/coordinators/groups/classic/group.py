@@ -104,6 +104,7 @@ class ClassicGroup(Group):
         self.assigned_generation = 0
         """The latest generation for which the leader has sent assignments, even empty ones."""
         self.rebalance_reason = ""
+        # The number of members that support each protocol.
         self._protocol_counts: Counter[str] = Counter()
 
     # ---- the state in the log
@@ -235,6 +236,7 @@ class ClassicGroup(Group):
             self.sync_pending.add(member_id)
 
     def update(self, member: Member, protocols: Protocols, client_id: str) -> None:
+        """Replace a member's protocols and client id, and update the group's totals."""
         self._protocol_counts.subtract({name for name, _ in member.protocols})
         self.members_bytes -= member.record_bytes
         member.protocols, member.client_id = protocols, client_id
@@ -308,8 +310,10 @@ class ClassicGroup(Group):
     def check_offset_commit(
         self, request: CommitRequest, now_ms: int, *, is_transactional: bool
     ) -> None:
+        """Raise a ProtocolError unless the sender may commit offsets, and extend its session."""
         if request.generation < 0 and self.state is GroupState.EMPTY:
             return
+        # An anonymous request has no member id, no instance id and no generation.
         if request.is_anonymous:
             if is_transactional:
                 return
@@ -354,6 +358,7 @@ class ClassicGroup(Group):
         if self.stored is None:
             return None
         topics: set[str] = set()
+        # `paced` lets the event loop run during a long loop.
         for member in paced(self.stored.members):
             subscribed = subscribed_topics(member.subscription)
             if subscribed is None:
@@ -375,6 +380,7 @@ class ClassicGroup(Group):
 
     @property
     def is_unused(self) -> bool:
+        """Whether the group may be deleted once its offsets have expired."""
         return self.stored is not None and self.state is GroupState.EMPTY and not self.pending
 
     def check_deletable(self) -> None:
@@ -414,6 +420,7 @@ class ClassicGroup(Group):
         self.sync_deadline_ms = now_ms + self.rebalance_timeout_ms
 
     def shorten_sessions(self, by_ms: int, spared: Container[str]) -> None:
+        """Make each session expire `by_ms` earlier, except for the member ids in `spared`."""
         for member in self.members.values():
             if member.deadline_ms is not None and member.member_id not in spared:
                 member.deadline_ms -= by_ms

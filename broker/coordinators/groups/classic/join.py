@@ -7,6 +7,9 @@ its id therefore leaves no member behind (KIP-394).
 A *round* is the join phase of a rebalance. A *ticket* identifies a request that waits for its
 response. A *turn* collects the records and responses that result from handling one request; the
 runtime writes and sends them afterwards.
+
+`request.fresh_member_id` is an id that the caller has generated, in case the member needs one.
+`member.refresh` restarts the member's session time-out.
 """
 
 from __future__ import annotations
@@ -60,13 +63,13 @@ def decide_join(
             ErrorCode.INCONSISTENT_GROUP_PROTOCOL,
             f"the group's protocol type is {group.protocol_type!r}; no protocol is common to all",
         )
-    known = _known_member(group, request)
-    if known is None:
+    member = _known_member(group, request)
+    if member is None:
         _join_new(group, request, ticket, turn, settings)
     elif request.member_id == "":
-        _replace_static(group, known, request, ticket, turn, settings)
+        _replace_static(group, member, request, ticket, turn, settings)
     else:
-        _rejoin(group, known, request, ticket, turn, settings)
+        _rejoin(group, member, request, ticket, turn, settings)
 
 
 def _known_member(group: ClassicGroup, request: JoinRequest) -> Member | None:
@@ -80,10 +83,10 @@ def _known_member(group: ClassicGroup, request: JoinRequest) -> Member | None:
 
 
 def _has_capacity(
-    group: ClassicGroup, request: JoinRequest, known: Member | None, settings: GroupSettings
+    group: ClassicGroup, request: JoinRequest, existing: Member | None, settings: GroupSettings
 ) -> bool:
     """Whether the member fits the group, by group.max.size and by the size of its record."""
-    if known is None:
+    if existing is None:
         if len(group.pending) >= PENDING_MEMBERS_MAX and request.member_id == "":
             return False
         count = len(group.members)
@@ -92,7 +95,7 @@ def _has_capacity(
             count = sum(member.has_joined for member in group.members.values())
         if count >= settings.max_size:
             return False
-    size = group.members_bytes - (0 if known is None else known.record_bytes)
+    size = group.members_bytes - (0 if existing is None else existing.record_bytes)
     size += max((len(metadata) for _, metadata in request.protocols), default=0)
     member_id = request.member_id or request.fresh_member_id
     size += member_overhead_bytes(member_id, request.instance_id, request.client_id)
@@ -208,6 +211,7 @@ def _rejoin(
     turn: Turn[Record],
     settings: GroupSettings,
 ) -> None:
+    """Handle JoinGroup from a current member: repeat the last response, or add it to a round."""
     stored = group.stored
     is_leader = stored is not None and stored.leader_id == member.member_id
     is_changed = member.protocols != request.protocols
@@ -251,6 +255,8 @@ def _add_to_round(
     """Park the JoinGroup request in the open round, and start a round if none is open.
 
     The round ends if this member was the last to join.
+
+    `reason` is a text for the node's log, and `cause` is a label of the metrics.
     """
     if member.join_ticket is not None:
         # The client has sent a second request, so nobody waits for the response to the first.

@@ -2,6 +2,9 @@
 
 A *round* is the join phase of a rebalance. A *ticket* identifies a request that waits for its
 response. A *turn* collects the records and responses that result from handling one request.
+
+`member.refresh` restarts the member's session time-out. `paced` lets the event loop run during a
+long loop.
 """
 
 from __future__ import annotations
@@ -53,6 +56,7 @@ def decide_sync(
             if member.member_id == stored.leader_id:
                 _append_assignment(group, stored, request, turn, settings)
             _defer_sync_response(group, member, ticket, turn)
+            # The turn has a record only if this request is the leader's.
             if turn.records:
                 _send_assignments(group, stored, turn)
         case GroupState.STABLE:
@@ -108,6 +112,7 @@ def _append_assignment(
 def _defer_sync_response(
     group: ClassicGroup, member: Member, ticket: RequestTicket, turn: Turn[Record]
 ) -> None:
+    """Park the SyncGroup request until the leader has sent the assignments."""
     if member.sync_ticket is not None:
         turn.respond(
             member.sync_ticket, rebalance_in_progress_error()

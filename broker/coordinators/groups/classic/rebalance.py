@@ -9,6 +9,9 @@ members in the log.
 A *turn* collects the records and responses that result from handling one request or deadline. The
 runtime applies the records to the group only after the handler has returned. A function therefore
 cannot read the effect of its own record, and appends at most one, as its last step.
+
+`member.refresh` restarts the member's session time-out. `paced` lets the event loop run during a
+long loop.
 """
 
 from __future__ import annotations
@@ -65,11 +68,15 @@ def prepare_rebalance(
 
 
 def maybe_complete_join(group: ClassicGroup, turn: Turn[Record]) -> bool:
-    """End the round if all members have joined, or if its deadline has passed."""
+    """End the round if all members have joined, or if its deadline has passed.
+
+    Returns whether the round has ended.
+    """
     join_round = group.join_round
     if join_round is None:
         return False
     now_ms = turn.moment.now_ms
+    # Only the first round of an empty group has a delay. Later rounds may end early.
     if join_round.delay_ms is None:
         if now_ms < join_round.deadline_ms and not group.all_joined:
             return False
@@ -83,6 +90,7 @@ def maybe_complete_join(group: ClassicGroup, turn: Turn[Record]) -> bool:
 
 
 def _complete_join(group: ClassicGroup, join_round: JoinRound, turn: Turn[Record]) -> bool:
+    """End the round, and store the next generation. Returns False if the round must continue."""
     now_ms = turn.moment.now_ms
     late = [m for m in group.members.values() if not m.has_joined and not m.is_static]
     for member in late:
@@ -189,7 +197,9 @@ def remove_members(
 
 
 def expire(group: ClassicGroup, turn: Turn[Record], settings: GroupSettings) -> None:
-    """Apply all deadlines that have passed: of ids, sessions, SyncGroup and the round."""
+    """Apply all deadlines that have passed: those of unused member ids, of sessions, of SyncGroup
+    and of the round.
+    """
     now_ms = turn.moment.now_ms
     if group.is_leaderless:
         prepare_rebalance(group, turn, settings, "it was a consumer group", "protocol_changed")
@@ -203,12 +213,12 @@ def expire(group: ClassicGroup, turn: Turn[Record], settings: GroupSettings) -> 
     reason = f"the session of {', '.join(m.member_id for m in expired)} expired"
     if group.sync_deadline_ms is not None and group.sync_deadline_ms <= now_ms:
         group.sync_deadline_ms = None
-        silent = [m for m in group.members.values() if m.member_id in group.sync_pending]
-        known = set(expired)
-        silent = [member for member in silent if member not in known]
-        if silent:
-            reason = f"{', '.join(m.member_id for m in silent)} did not ask for an assignment"
-            expired += silent
+        unsynced = [m for m in group.members.values() if m.member_id in group.sync_pending]
+        already_expired = set(expired)
+        unsynced = [member for member in unsynced if member not in already_expired]
+        if unsynced:
+            reason = f"{', '.join(m.member_id for m in unsynced)} did not ask for an assignment"
+            expired += unsynced
     if expired:
         remove_members(group, expired, turn, settings, reason, "member_expired")
     else:

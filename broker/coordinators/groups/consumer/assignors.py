@@ -121,6 +121,7 @@ def assign_uniformly(
 
     `mixed_subscriptions` handles different subscriptions.
     """
+    # These are the former partitions of each member that still exist and are still subscribed.
     kept = {
         member_id: [
             (topic_id, index)

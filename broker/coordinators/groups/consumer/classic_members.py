@@ -8,6 +8,9 @@ next step is due.
 A *reconciliation step* moves a member towards its target assignment: the member either revokes
 partitions, or receives those that have become free. A *ticket* identifies the request to respond
 to, and a *turn* collects the resulting records and responses.
+
+A member in state UNREVOKED_PARTITIONS must still give up partitions. One in UNRELEASED_PARTITIONS
+waits for partitions that others own. `view.topics` maps a topic's name to (id, partition count).
 """
 
 from __future__ import annotations
@@ -74,8 +77,8 @@ def decide_join(
         raise ProtocolError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, "the members are consumers")
     _check_protocols(group, request)
     now_ms = turn.moment.now_ms
-    is_unknown = request.member_id == ""
-    if is_unknown and request.instance_id is None and request.requires_known_member_id:
+    is_new_member = request.member_id == ""
+    if is_new_member and request.instance_id is None and request.requires_known_member_id:
         check_capacity(group, request.fresh_member_id, settings)
         if len(group.pending) >= PENDING_MEMBERS_MAX:
             raise ProtocolError(ErrorCode.GROUP_MAX_SIZE_REACHED)
@@ -102,10 +105,11 @@ def decide_join(
     owned = partitions_by_topic_id(
         ((t.topic, index) for t in subscription.owned_partitions for index in t.partitions), view
     )
-    step = MemberUpdate(member_id, former_id, subscriber, owned)
-    next_state = apply_member_update(group, step, view, turn, settings)
+    update = MemberUpdate(member_id, former_id, subscriber, owned)
+    next_state = apply_member_update(group, update, view, turn, settings)
     group.pending.pop(member_id, None)
     group.sessions[member_id] = now_ms + request.session_timeout_ms
+    # For a classic member, this deadline also limits the wait for its next SyncGroup or JoinGroup.
     group.revocation_deadlines[member_id] = now_ms + request.rebalance_timeout_ms
     turn.respond(
         ticket,
@@ -143,12 +147,12 @@ def _resolve_member_id(
 
 def _check_protocols(group: ConsumerGroup, request: JoinRequest) -> None:
     """Check that all classic members share a protocol, in case the group becomes a classic one."""
-    known_id = request.member_id or (
+    joining_id = request.member_id or (
         request.instance_id and group.static_member(request.instance_id)
     )
     common = {name for name, _ in request.protocols}
     for other_id, member in group.members.items():
-        if member.classic is not None and other_id != known_id:
+        if member.classic is not None and other_id != joining_id:
             common &= {name for name, _ in member.classic.protocols}
     if not common:
         raise ProtocolError(
@@ -224,8 +228,9 @@ def decide_heartbeat(
 def _next_epoch(group: ConsumerGroup, group_epoch: int, now_ms: int) -> int:
     """Return the member epoch that a JoinGroup would result in.
 
-    While the next assignment is delayed, this is the epoch of the current assignment. Otherwise
-    members would rejoin again and again.
+    A large group delays its next assignment, so that one assignment covers a burst of changes.
+    During that delay, this is the epoch of the current assignment. Otherwise members would rejoin
+    again and again.
     """
     return group.assignment_epoch if group.assignment_wait_ms(now_ms) else group_epoch
 

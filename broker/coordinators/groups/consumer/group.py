@@ -114,6 +114,7 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], Current
         This uses operations on whole sets, since one member may have 100,000 partitions.
         """
         before, after = _owned_partitions(self.current(member_id)), _owned_partitions(next_state)
+        # If one of the sets is empty, the differences need not be computed.
         gained, lost = (after - before, before - after) if before and after else (after, before)
         earlier_epochs = self.assigned_since.get(member_id, {}).items()
         since = {
@@ -173,6 +174,7 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], Current
     # ---- offsets
 
     def _has_owned_since_epoch(self, request: CommitRequest) -> bool:
+        """Whether the member has owned all these partitions since the epoch in its request."""
         since = self.assigned_since.get(request.member_id, {})
         owned_partitions = NO_PARTITIONS.union(
             *(partitions for epoch, partitions in since.items() if epoch <= request.generation)

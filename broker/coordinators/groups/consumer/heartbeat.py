@@ -2,6 +2,10 @@
 
 This module validates the request and builds the response; step.py updates the group. A *turn*
 collects the records that result from one request, and carries the current time.
+
+A member in state UNREVOKED_PARTITIONS must still give up partitions. One in UNRELEASED_PARTITIONS
+waits for partitions that others own. `request.owned` has the partitions that the member reports, or
+is None if they are unchanged.
 """
 
 from __future__ import annotations
@@ -52,16 +56,16 @@ def decide_heartbeat(
         former_id = _check_join(group, request, settings)
     else:
         group.check_member(request.member_id, request.instance_id)
-        known = group.current(request.member_id)
-        check_epoch(known, request.member_epoch, request.owned)
+        stored_assignment = group.current(request.member_id)
+        check_epoch(stored_assignment, request.member_epoch, request.owned)
     if request.regex:
         check_regex(request.regex)
     member_id = request.member_id
-    known_id = former_id or member_id
-    current = group.current(known_id)
-    subscriber = _updated_subscriber(group.members.get(known_id), request)
-    step = MemberUpdate(member_id, former_id, subscriber, request.owned, request.may_describe)
-    next_state = apply_member_update(group, step, view, turn, settings)
+    stored_id = former_id or member_id
+    current = group.current(stored_id)
+    subscriber = _updated_subscriber(group.members.get(stored_id), request)
+    update = MemberUpdate(member_id, former_id, subscriber, request.owned, request.may_describe)
+    next_state = apply_member_update(group, update, view, turn, settings)
     _set_deadlines(group, member_id, subscriber, next_state, turn, settings)
     if next_state.assigned != current.assigned:
         group.reassigned_timestamp_ms = turn.moment.timestamp_ms
@@ -121,6 +125,10 @@ def check_capacity(group: ConsumerGroup, member_id: str, settings: GroupSettings
 def _updated_subscriber(
     before: StoredSubscriber | None, request: ConsumerHeartbeat
 ) -> StoredSubscriber:
+    """Return the member's stored properties with the heartbeat applied.
+
+    Omitted fields keep their values.
+    """
     requested = StoredSubscriber(
         instance_id=request.instance_id,
         rack_id=request.rack_id,

@@ -59,6 +59,7 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
     def restore(self, group: ConsumerGroup, now_ms: int) -> None:
         settings = self._context.settings_of(group.group_id)
         heartbeat.restore_deadlines(group, now_ms, settings)
+        # Assignments whose member record was lost are removed at the next deadline.
         group.expire_unknown_members(now_ms)
 
     @property
@@ -104,15 +105,16 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
         ticket: RequestTicket,
         turn: Turn[Record],
     ) -> None:
+        """Convert a classic group into a consumer group, and handle the heartbeat."""
         migration.check_upgrade(classic, self._settings)
         view = self._context.topics()
-        group, upgrade = migration.upgrade(classic, view, turn.moment.now_ms)
-        first: Turn[Record] = Turn(turn.moment)
+        group, upgrade_records = migration.upgrade(classic, view, turn.moment.now_ms)
+        heartbeat_turn: Turn[Record] = Turn(turn.moment)
         settings = self._context.settings_of(group.group_id)
-        result = heartbeat.decide_heartbeat(group, request, view, first, settings)
+        result = heartbeat.decide_heartbeat(group, request, view, heartbeat_turn, settings)
         # The heartbeat above may raise an error, so the classic group is only replaced from here
         # on.
-        turn.records += upgrade + first.records
+        turn.records += upgrade_records + heartbeat_turn.records
         turn.respond(ticket, result)
         migration.fail_waiting_requests(classic, turn)
         self._context.groups[group.group_id] = group
@@ -152,7 +154,8 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
     ) -> None:
         view = self._context.topics()
         classic_members.decide_heartbeat(group, request, view, ticket, turn, self._settings)
-        self._context.wake(group)  # The heartbeat may have started the member's rebalance time-out.
+        # The heartbeat may have started the rebalance time-out; schedule it.
+        self._context.wake(group)
 
     def leave(
         self, group: ConsumerGroup, request: LeaveRequest, ticket: RequestTicket, turn: Turn[Record]
@@ -168,6 +171,7 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
     def expire(self, group: ConsumerGroup, turn: Turn[Record]) -> None:
         """Remove members whose session or rebalance time-out has expired."""
         now_ms = turn.moment.now_ms
+        # If an assignment was just computed, this starts the minimum wait before the next one.
         group.start_assignment_interval(now_ms)
         for member_id in [m for m, due_ms in group.pending.items() if due_ms <= now_ms]:
             del group.pending[member_id]
@@ -187,12 +191,16 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
 
         The next heartbeat of a remaining member computes a new target assignment.
         """
+        # Let the event loop run, in case many members leave at once.
         yield_before_join_or_leave()
         if self._downgrade(group, member_ids, turn):
             return
         turn.records += [*group.member_tombstones(member_ids), group.next_epoch_record()]
 
     def _downgrade(self, group: ConsumerGroup, member_ids: list[str], turn: Turn[Record]) -> bool:
+        """Convert the group into a classic group without `member_ids`, if only classic members
+        remain. Returns whether it was converted.
+        """
         view = self._context.topics()
         classic = migration.downgrade(group, frozenset(member_ids), view, turn, self._settings)
         if classic is not None:

@@ -44,6 +44,9 @@ def assign_mixed(
     }
 
     def urgency(topic_id: Uuid) -> tuple[float, int, int, int]:
+        """Return a topic's sort key: most partitions per subscriber, then fewest subscribers, then
+        the id as two signed halves.
+        """
         pause()
         count = len(subscribers[topic_id])
         high, low = (int.from_bytes(half, signed=True) for half in (topic_id[:8], topic_id[8:]))

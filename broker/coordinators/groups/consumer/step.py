@@ -8,6 +8,9 @@
 A *target* is the set of partitions that the assignor chooses for a member. An *expression* is a
 regular expression with which a member subscribes to topics. The `turn` argument collects the
 records to append. Most requests change nothing, and read only the state of the one member.
+
+`pregroup_by_topic` returns an equal set that is faster to encode. `paced` and
+`yield_before_join_or_leave` let the event loop run during long work.
 """
 
 from __future__ import annotations
@@ -77,30 +80,36 @@ def apply_member_update(
     INVALID_REGULAR_EXPRESSION.
     """
     member_id = step.member_id
-    known_id = step.former_id or member_id
-    before = group.members.get(known_id)
-    current = group.current(known_id)
-    is_replaced = known_id != member_id
-    is_changed = before is None or before.assignment_inputs != step.subscriber.assignment_inputs
+    stored_id = step.former_id or member_id
+    former_subscriber = group.members.get(stored_id)
+    current = group.current(stored_id)
+    is_replaced = stored_id != member_id
+    is_changed = (
+        former_subscriber is None
+        or former_subscriber.assignment_inputs != step.subscriber.assignment_inputs
+    )
     if is_changed:
         yield_before_join_or_leave()
     targets: Mapping[str, TopicPartitions] = group.targets
     records: list[Record] = []
+    # A static member has returned under a new id, and takes over the former id's partitions.
     if is_replaced:
         current = CurrentAssignment(0, 0, MemberState.STABLE, current.assigned, NO_PARTITIONS)
-        moved = dict(targets)
-        moved[member_id] = moved.pop(known_id, frozenset())
-        targets = moved
-        records += group.member_tombstones([known_id])
-        records.append(group.target_record(member_id, moved[member_id]))
-    if before != step.subscriber or is_replaced:
+        renamed_targets = dict(targets)
+        renamed_targets[member_id] = renamed_targets.pop(stored_id, frozenset())
+        targets = renamed_targets
+        records += group.member_tombstones([stored_id])
+        records.append(group.target_record(member_id, renamed_targets[member_id]))
+    if former_subscriber != step.subscriber or is_replaced:
         _check_subscription_size(step.subscriber, settings)
         records.append(group.member_record(member_id, step.subscriber))
     epoch, target_epoch = group.group_epoch, group.assignment_epoch
     now_ms = turn.moment.now_ms
+    # A large group waits between assignments, so that one assignment covers a burst of changes.
     may_assign = not group.assignment_wait_ms(now_ms)
     is_regex_known = not step.subscriber.regex or step.subscriber.regex in group.regexes
     view_version, regexes_due_ms = group.view_version, group.regexes_due_ms
+    # The topics must be checked again if the metadata changed, or if the expressions are due.
     is_outdated = view.version != view_version or (bool(group.regexes) and now_ms >= regexes_due_ms)
     if is_changed and not may_assign and is_regex_known:
         # The next assignment is delayed, so only the epoch is raised. The later request that
@@ -108,19 +117,19 @@ def apply_member_update(
         records.append(group.next_epoch_record())
     elif is_changed or is_outdated or (may_assign and epoch > target_epoch):
         members = dict(group.members)
-        members.pop(known_id, None)
+        members.pop(stored_id, None)
         members[member_id] = step.subscriber
         # Expressions are matched with the ACLs of the requesting client. A mere join does not match
         # the other members' expressions again, because a client with fewer permissions would remove
         # topics from them.
         refreshes_regexes = (is_outdated or not group.regexes) and step.may_describe is not None
-        kept = (
+        frozen_regexes = (
             ()
             if refreshes_regexes
             else {member.regex for m, member in members.items() if m != member_id}
         )
         regexes = _resolve_regexes(
-            group, members, view, turn, settings, records, step.may_describe, kept
+            group, members, view, turn, settings, records, step.may_describe, frozen_regexes
         )
         metadata_hash = _metadata_hash(members, regexes, view)
         if is_changed or (metadata_hash != group.stored.metadata_hash and epoch == target_epoch):
@@ -132,16 +141,16 @@ def apply_member_update(
             regexes_due_ms = now_ms + settings.consumer_regex_refresh_interval_ms
         if may_assign and epoch > target_epoch:
             assignor = choose_assignor(members, settings.consumer_assignors)
-            former, target_epoch = targets, epoch
-            targets = assign(assignor, members, regexes, former, view)
+            former_targets, target_epoch = targets, epoch
+            targets = assign(assignor, members, regexes, former_targets, view)
             for other_id, target in targets.items():
-                if target != former.get(other_id):
+                if target != former_targets.get(other_id):
                     _check_target_size(target, settings)
                     records.append(group.target_record(other_id, pregroup_by_topic(target)))
             records.append(group.target_epoch_record(epoch))
             group.delay_next_assignment(targets, settings.consumer_assignment_interval_ms)
     target = targets.get(member_id, NO_PARTITIONS)
-    is_free = partial(group.is_free, known_id)
+    is_free = partial(group.is_free, stored_id)
     next_state = reconcile(current, target, target_epoch, step.owned, is_free)
     if is_replaced or next_state != group.current_assignments.get(member_id):
         next_state = CurrentAssignment(
@@ -186,11 +195,11 @@ def _resolve_regexes(
     settings: GroupSettings,
     records: list[Record],
     may_describe: Callable[[str], bool] | None,
-    kept: Container[str],
+    frozen_regexes: Container[str],
 ) -> Mapping[str, StoredRegex]:
     """Return the topics that match each expression in use, and append a record for each change.
 
-    The expressions in `kept` keep their topics. The other expressions match only topics that the
+    The expressions in `frozen_regexes` keep their topics. The others match only topics that the
     requesting client may describe. That result applies to all members, as in Kafka.
     """
     used = {member.regex for member in members.values() if member.regex}
@@ -198,13 +207,13 @@ def _resolve_regexes(
         return group.regexes
     regexes: dict[str, StoredRegex] = {}
     for regex in sorted(used):
-        known = group.regexes.get(regex)
-        if known is not None and regex in kept:
-            regexes[regex] = known
+        stored_regex = group.regexes.get(regex)
+        if stored_regex is not None and regex in frozen_regexes:
+            regexes[regex] = stored_regex
             continue
         topics = tuple(filter(may_describe, paced(matching_topics(regex, view.topics))))
-        if known is not None and known.topics == topics:
-            regexes[regex] = known
+        if stored_regex is not None and stored_regex.topics == topics:
+            regexes[regex] = stored_regex
             continue
         if sum(len(topic) + 2 for topic in topics) > settings.record_bytes_max:
             raise ProtocolError(

@@ -3,6 +3,8 @@
 A *kind* is one of these group types. A member's *target* is the set of partitions or tasks that the
 assignor chose for it. Fields marked "Not in the log" exist only in memory, and are lost when the
 coordinator changes.
+
+`pause` and `paced` let the event loop run during long work.
 """
 
 from __future__ import annotations
@@ -82,7 +84,9 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
 
     def __init__(self, group_id: str) -> None:
         self.group_id = group_id
+        # The group epoch and the hash of the subscribed topics, as the log stores them.
         self.stored = self.NO_EPOCH
+        # The group epoch for which `targets` were computed.
         self.assignment_epoch = 0
         self.members = {}
         self.targets: dict[str, frozenset[UnitT]] = {}
@@ -109,6 +113,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         return self.stored.group_epoch or FIRST_GROUP_EPOCH
 
     def current(self, member_id: str) -> CurrentT:
+        """Return a member's current assignment, with its epoch."""
         return self.current_assignments.get(member_id, self.NEW_MEMBER)
 
     def unknown_member(self, member_id: str) -> ProtocolError:
@@ -226,6 +231,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         return min(chain(self.sessions.values(), self.revocation_deadlines.values()), default=None)
 
     def shorten_sessions(self, by_ms: int, spared: Container[str]) -> None:
+        """Make each session expire `by_ms` earlier, except for the member ids in `spared`."""
         for member_id in self.sessions:
             if member_id not in spared:
                 self.sessions[member_id] -= by_ms

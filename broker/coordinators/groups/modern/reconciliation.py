@@ -86,12 +86,14 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
         if is_transactional and request.is_anonymous:
             return
         self.check_member(request.member_id)
+        # `is_old` means that the request's version predates the consumer protocol.
         if request.is_old and not is_transactional and not self._is_classic(request.member_id):
             raise ProtocolError(
                 ErrorCode.UNSUPPORTED_VERSION,
                 f"{self.MEMBERS_DESCRIPTION} must commit with OffsetCommit version 9 or later",
             )
         member_epoch = self.current(request.member_id).member_epoch
+        # In these groups, the request's generation field carries the member epoch.
         if request.generation == member_epoch:
             return
         if request.generation > member_epoch or not self._has_owned_since_epoch(request):

@@ -142,6 +142,7 @@ class Schemas:
         """Return key and value. Raises ValueError if a text is longer than 32,767 bytes."""
         version = self._versions[type(record)]
         schema = self._schemas[version]
+        # All fields except the last two, `value` and `kind`, form the key.
         names = schema.key_type(*_field_values(record)[:-2])
         key = VERSION_STRUCT.pack(version) + names.encode(names.MAX_VERSION)
         if record.value is None:

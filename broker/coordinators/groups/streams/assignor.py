@@ -47,6 +47,9 @@ def assign(
 
     `processes` has the process of each member, and `former` its last target. `offsets` has the
     state that each process reports to have, and `zones` the zone of each process.
+
+    `offsets` maps each process to its tasks' sums of changelog offsets. A larger sum means a more
+    recent state.
     """
     threads: defaultdict[str, list[str]] = defaultdict(list)
     for member in sorted(processes):
@@ -77,6 +80,7 @@ def assign(
     for task, member in active.items():
         targets[member].append((task, ACTIVE))
     placed = {task: [active[task]] for task in stateful}
+    # A domain is a set of members that may fail together: first a zone, then a process.
     for domains in ({member: zones[process] for member, process in processes.items()}, processes):
         for task, member in place_standbys(placed, standby_replicas, holders, domains, loads):
             placed[task].append(member)
@@ -97,17 +101,21 @@ def _place_near_state(
     processes: Mapping[str, str],
     offsets: Mapping[str, TaskOffsets],
 ) -> None:
+    """Apply steps 2 and 3 to the unplaced tasks.
+
+    `holders` has the members that had a copy of each task.
+    """
     moving = [task for task in tasks if task not in capacity.placed]
     copies = [(task, member) for task in moving for member in holders.get(task, ())]
     for task, member in copies:
         capacity.offer(task, member)
     for task, member in copies:
         capacity.offer_to_process(task, processes[member])
-    left = {task for task in moving if task not in capacity.placed}
-    stored = [
-        (-sums[t], t, process) for process, sums in offsets.items() for t in sums.keys() & left
+    unplaced = {task for task in moving if task not in capacity.placed}
+    by_newest_state = [
+        (-sums[t], t, process) for process, sums in offsets.items() for t in sums.keys() & unplaced
     ]
-    for _, task, process in sorted(stored):
+    for _, task, process in sorted(by_newest_state):
         capacity.offer_to_process(task, process)
 
 
@@ -129,6 +137,7 @@ class _ActiveTaskCapacity:
         self.placed: dict[Task, str] = {}
         self._processes = processes
         self._loads = loads
+        # The members of each process that may still have capacity.
         self._open = {process: deque(members) for process, members in threads.items()}
         self._mean_load, self._extra_slots = divmod(sum(loads.values()) + count, len(loads))
         self._extra_slots_by_process = {
@@ -153,6 +162,7 @@ class _ActiveTaskCapacity:
         return True
 
     def offer_to_process(self, task: Task, process: str) -> None:
+        """Place the task on any member of `process` that has capacity."""
         self._offer_round_robin(task, self._open[process])
 
     def fill(self, tasks: Sequence[Task]) -> None:

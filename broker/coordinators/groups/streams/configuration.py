@@ -79,9 +79,9 @@ class _WrongPartitionCount(Exception):
 
 def configure(topology: Topology, view: TopicsView) -> Configuration:
     """Fit a topology to the topics in `view`. It must have passed the checks of validation.py."""
-    found = {name: view.topics[name] for name in topology.topics if name in view.topics}
-    metadata_hash = crc32(repr(found).encode())
-    existing = {name: count for name, (_, count) in found.items()}
+    existing_topics = {name: view.topics[name] for name in topology.topics if name in view.topics}
+    metadata_hash = crc32(repr(existing_topics).encode())
+    existing = {name: count for name, (_, count) in existing_topics.items()}
     parts = topology.subtopologies
     if absent := [name for part in parts for name in part.sources if name not in existing]:
         detail = f"Source topics {abbreviated_list(absent)} are missing."
@@ -156,6 +156,10 @@ def repartition_counts(topology: Topology, sources: Mapping[str, int]) -> dict[s
 
 
 def _copartition(part: Subtopology, counts: dict[str, int], existing: Mapping[str, int]) -> None:
+    """Apply step 3 to one subtopology, and update `counts`.
+
+    Raises _WrongPartitionCount if the counts disagree.
+    """
     adaptable = {topic.name for topic in part.repartition_sources if not topic.partition_count}
     for names in part.copartitioned:
         fixed = [counts[name] for name in names if name not in adaptable]

@@ -129,11 +129,12 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskWithRole, CurrentTasks]):
         return StreamsGroupState.STABLE if self.is_reconciled else StreamsGroupState.RECONCILING
 
     def configuration(self, view: TopicsView) -> Configuration:
-        known = self.transient.cached_configuration
-        if known is None or known[0] is not self.topology or known[1] != view.version:
-            known = self.topology, view.version, configure(self.topology, view)
-            self.transient.cached_configuration = known
-        return known[2]
+        """Return the partition and task counts for the topics in `view`. The result is cached."""
+        cached = self.transient.cached_configuration
+        if cached is None or cached[0] is not self.topology or cached[1] != view.version:
+            cached = self.topology, view.version, configure(self.topology, view)
+            self.transient.cached_configuration = cached
+        return cached[2]
 
     def forget(self, member_id: str) -> None:
         super().forget(member_id)
@@ -157,6 +158,9 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskWithRole, CurrentTasks]):
         return frozenset(self.topology.readers if self.members else ())
 
     def _has_owned_since_epoch(self, request: CommitRequest) -> bool:
+        """Whether the member has run the tasks of all committed partitions since the epoch in its
+        request.
+        """
         active_since = self.current(request.member_id).active_since
         for offset in request.offsets:
             reader = self.topology.readers.get(offset.topic)

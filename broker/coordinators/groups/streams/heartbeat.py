@@ -10,6 +10,9 @@ A member's *target* is the set of tasks that the assignor chose for it. The step
 a *turn*, which collects the effects of one request. The runtime applies these records to the group
 only afterwards. Each step therefore reads a copy of the group with the records of the earlier steps
 applied. Most heartbeats append nothing, and so copy nothing.
+
+A *configuration* contains the partition and task counts of the topology, given the cluster's
+current topics. `group.transient` is the state that is not in the log.
 """
 
 from __future__ import annotations
@@ -54,6 +57,7 @@ def decide_heartbeat(
     Raises the errors of `check_joining_member` and `check_existing_member`.
     """
     now_ms = turn.moment.now_ms
+    # `known_id` becomes the former id if a static member returns under a new one.
     member_id = known_id = request.member_id
     is_joining = request.member_epoch == JOIN_EPOCH
     if is_joining:
@@ -78,6 +82,8 @@ def decide_heartbeat(
     group = _append_and_replay(group, _assign_if_due(group, configuration, rules, now_ms), turn)
 
     current = group.NEW_MEMBER if is_joining else group.current(member_id)
+    # A member that missed a response may still report a task as standby that is active by now.
+    # `apply_missed_promotions` corrects that.
     next_state = next_tasks(
         group, member_id, current, apply_missed_promotions(request.owned, current)
     )
@@ -89,14 +95,17 @@ def decide_heartbeat(
     # The assignment is omitted if the member already has it. A client that has lost a response
     # reports its tasks again, and receives the assignment if they differ.
     is_unchanged = next_state is current or next_state.assigned == current.assigned
-    is_known = not is_joining and is_unchanged and request.owned in (None, next_state.assigned)
+    has_assignment = (
+        not is_joining and is_unchanged and request.owned in (None, next_state.assigned)
+    )
+    # This table maps each instance's host and port to its partitions, for interactive queries.
     table = group.transient.endpoints
     table.refresh(group.members, group.current_assignments, group.topology, configuration)
     return StreamsHeartbeatResult(
         member_epoch=next_state.member_epoch,
         heartbeat_interval_ms=_heartbeat_interval_ms(group, member_id, rules, now_ms),
         statuses=_statuses(group, member_id, configuration, rules, now_ms),
-        assignment=None if is_known else next_state.assigned,
+        assignment=None if has_assignment else next_state.assigned,
         endpoint_epoch=table.endpoint_epoch,
         endpoints=None if request.endpoint_epoch == table.endpoint_epoch else table.rows,
         needs_description=should_request_description(group, request, now_ms),
@@ -112,13 +121,16 @@ def _append_and_replay(
 
 
 def _store_task_offsets(group: StreamsGroup, request: StreamsHeartbeat) -> None:
-    known = group.topology.by_id
-    for sums, kept in (
+    """Remember the sums of changelog offsets that the member reports for its tasks."""
+    subtopologies = group.topology.by_id
+    for sums, offsets_by_member in (
         (request.task_offsets, group.transient.task_offsets),
         (request.task_end_offsets, group.transient.task_end_offsets),
     ):
         if sums is not None:
-            kept[request.member_id] = {task: sums[task] for task in sums if task[0] in known}
+            offsets_by_member[request.member_id] = {
+                task: sums[task] for task in sums if task[0] in subtopologies
+            }
 
 
 def record_shutdown_request(
@@ -133,6 +145,7 @@ def record_shutdown_request(
 def _assign_if_due(
     group: StreamsGroup, configuration: Configuration, rules: StreamsGroupSettings, now_ms: int
 ) -> list[ModernRecord]:
+    """Return new target records, unless the targets are current or the group must wait."""
     if group.group_epoch <= group.assignment_epoch or now_ms < group.transient.first_assignment_ms:
         return []
     # If topics are missing or wrong, all tasks are revoked without waiting for the interval.

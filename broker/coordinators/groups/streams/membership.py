@@ -69,6 +69,10 @@ def check_existing_member(group: StreamsGroup, request: StreamsHeartbeat) -> Non
 
 
 def updated_member(before: StoredMember | None, request: StreamsHeartbeat) -> StoredMember:
+    """Return the member's stored properties with the heartbeat applied.
+
+    Omitted fields keep their values.
+    """
     if before is None or request.member_epoch == JOIN_EPOCH:
         before = StoredMember(request.instance_id)
     sent: dict[str, Any] = {

@@ -74,8 +74,8 @@ class StreamsHeartbeat(KindRequest[StreamsHeartbeatResult]):
             raise ProtocolError(ErrorCode.INVALID_REQUEST, fault)
 
     def _text_fault(self) -> str | None:
-        given = (self.group_id, self.member_id, self.instance_id, self.rack_id)
-        names = [name for name in given if name is not None]
+        ids = (self.group_id, self.member_id, self.instance_id, self.rack_id)
+        names = [name for name in ids if name is not None]
         if not all(name.strip() for name in names):
             return "group id, member id, instance id and rack id must not be empty"
         tags = "".join(key + value for key, value in self.tags or ())

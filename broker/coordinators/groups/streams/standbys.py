@@ -41,24 +41,26 @@ def place_standbys(
     if not replicas:
         return []
     copies: list[tuple[Task, str]] = []
+    # The domains that have a copy of each task.
     used: dict[Task, set[str]] = {}
     for task in paced(sorted(placed, key=placed.__getitem__)):
-        used[task] = taken = {domains[member] for member in placed[task]}
+        used[task] = task_domains = {domains[member] for member in placed[task]}
         for member in holders.get(task, ()):
-            if len(taken) <= replicas and domains[member] not in taken:
-                taken.add(domains[member])
+            if len(task_domains) <= replicas and domains[member] not in task_domains:
+                task_domains.add(domains[member])
                 copies.append((task, member))
                 counts[member] += 1
     loads = _Loads(counts, domains)
     spread = min(_SPREAD_DOMAINS_MAX, len(set(domains.values())))
     for _, owner_tasks in groupby(used, key=lambda task: placed[task][0]):
+        # The domains that received the latest copies of this member's tasks.
         recent: set[str] = set()
         for task in paced(owner_tasks):
-            while len(taken := used[task]) <= replicas:
-                if len(taken | recent) >= spread:
+            while len(task_domains := used[task]) <= replicas:
+                if len(task_domains | recent) >= spread:
                     recent.clear()
-                member = loads.least_loaded(taken | recent)
-                taken.add(domains[member])
+                member = loads.least_loaded(task_domains | recent)
+                task_domains.add(domains[member])
                 recent.add(domains[member])
                 copies.append((task, member))
                 loads.add(member, 1)

@@ -45,11 +45,11 @@ def tasks_of(active: Iterable[TaskIds], standby: Iterable[TaskIds]) -> Tasks:
 
 def by_subtopology(tasks: Tasks, role: bool) -> list[tuple[str, list[int]]]:
     """Return the tasks with one role in the shape of `TaskIds`, sorted."""
-    found: dict[str, list[int]] = {}
+    indexes: dict[str, list[int]] = {}
     for (subtopology_id, index), task_role in tasks:
         if task_role == role:
-            found.setdefault(subtopology_id, []).append(index)
-    return [(subtopology_id, sorted(found[subtopology_id])) for subtopology_id in sorted(found)]
+            indexes.setdefault(subtopology_id, []).append(index)
+    return [(subtopology_id, sorted(indexes[subtopology_id])) for subtopology_id in sorted(indexes)]
 
 
 @dataclass(frozen=True, slots=True, order=True)
