@@ -65,6 +65,9 @@ _RESOURCE_TYPES_BY_CODE: Final = {
     if resource is not ResourceType.SUBJECT  # no Kafka request names a subject
 }
 _TOPIC_AUTO_CREATION_RIGHT: Final = (Operation.CREATE, True)
+"""The pair (`operation`, `checked_by_handler`) that marks an API whose handler may create topics on
+demand.
+"""
 _CREATED_CODES: Final = (ErrorCode.NONE, ErrorCode.LEADER_NOT_AVAILABLE)
 """The error codes that Metadata reports for a topic that it has just created."""
 _LOGIN_APIS: Final = (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE)
@@ -106,6 +109,7 @@ class Audit:
             journal.note(entry)
 
     def _note_loss(self, count: int) -> None:
+        """Count `count` events for which no entry could be made."""
         for journal in self.journals:
             journal.lost += count
 
@@ -137,6 +141,7 @@ class Audit:
         )
 
     def audits_reads(self, session: Session) -> bool:
+        """Return whether this session belongs to an HTTP user whose reads are audited."""
         return self._audits_http_reads and session.mechanism == _HTTP_API_NAME
 
     def note_fetch(
@@ -156,13 +161,20 @@ class Audit:
         part: Any,
         code: ErrorCode,
     ) -> None:
-        """Make entries for the `part` of a request that dispatch has refused."""
+        """Make entries for the `part` of a request that the dispatcher has refused.
+
+        `part` is a request message that names the refused resources.
+        """
         resource = _RESOURCE_TYPES_BY_CODE[code]
         if resource is ResourceType.CLUSTER:
             names: list[Any] = [CLUSTER_NAME]
         else:
-            found = entities(part, context.api_version, pause)
-            names = [name for kind in ENTITY_TYPES[resource] for name in found.get(kind, ())]
+            # `entities` collects the names in the request by their type, such as topic or group. It
+            # calls `pause`, which lets other tasks run during long work.
+            names_by_type = entities(part, context.api_version, pause)
+            names = [
+                name for kind in ENTITY_TYPES[resource] for name in names_by_type.get(kind, ())
+            ]
         self._note_refusals(services, context, spec, ((name, code) for name in names))
 
     def note_refused_http(
@@ -243,6 +255,7 @@ class Audit:
         context: RequestContext,
         request: Any,
     ) -> Reply[Response]:
+        """Call the handler of an API that changes something, and audit the result."""
         if change_spec.applies is not None and not change_spec.applies(request):
             return spec.handle(services, context, request)
         if spec.api_key in _TOKEN_CHANGE_APIS and services.tokens is not None:
@@ -292,6 +305,7 @@ class Audit:
         request: Any,
         changes: Iterable[ChangedResource],
     ) -> None:
+        """Make an entry for each changed resource. A dry run gets entries only for its refusals."""
         is_dry_run = getattr(request, "validate_only", False)
         operation = spec.access[0].operation.name if spec.access else None
         try:
@@ -331,9 +345,10 @@ class Audit:
         """
         reply = spec.handle(services, context, request)
         if isinstance(reply, Coroutine):
-            known = services.metadata.state.topic_ids
+            existing_topics = services.metadata.state.topic_ids
             names = entities(request, context.api_version, pause).get(EntityType.TOPIC_NAME, ())
-            missing = {name for name in paced(names) if name not in known}
+            # `paced` iterates, and lets other tasks run during a long loop.
+            missing = {name for name in paced(names) if name not in existing_topics}
             if missing:
                 return self._note_created(context, missing, reply)
         return reply
@@ -344,6 +359,7 @@ class Audit:
         missing: Container[Any],
         reply: Coroutine[Any, Any, Response],
     ) -> Response:
+        """Await the response, and make an entry for each `missing` topic that was created."""
         response = await reply
         for topic in paced(getattr(response, "topics", ())):
             if topic.name in missing and topic.error_code in _CREATED_CODES:
@@ -380,6 +396,7 @@ class Audit:
         request: Any,
         outcome: Any,
     ) -> None:
+        """Make an entry if this SASL request has failed or has completed the login."""
         sasl = context.session.sasl
         if sasl is not None and sasl.state is State.FAILED:
             self.note_refused_login(context.session, spec.api_key, sasl.fault)
@@ -402,8 +419,8 @@ class Audit:
         if session.mechanism == _HTTP_API_NAME:
             right = Operation.READ, ResourceType.TOPIC
             for topic in request.topics:
-                known = services.metadata.state.topics.get(topic.topic_id)
-                name = topic.topic if known is None else known.name
+                topic_metadata = services.metadata.state.topics.get(topic.topic_id)
+                name = topic.topic if topic_metadata is None else topic_metadata.name
                 if name and services.authorizer.allows(session, *right, name):
                     self._add_entry(
                         _series_entry(
@@ -421,9 +438,9 @@ class Audit:
         inspected only if that counter has changed, which keeps ordinary fetches cheap. A fetch with
         a refusal responds at once, so `reply` is then the response itself and not a future.
         """
-        refusals = services.errors.refusals
+        refusals_before = services.errors.refusals
         reply = spec.handle(services, context, request)
-        if services.errors.refusals != refusals:
+        if services.errors.refusals != refusals_before:
             self._audit_refusals(spec, services, context, request, reply)
         return reply
 
@@ -436,13 +453,13 @@ class Audit:
         outcome: Any,
     ) -> None:
         """Make an entry for each resource that the response or the handler's error refuses."""
-        found: Iterable[tuple[str | bytes, int]]
+        refusals: Iterable[tuple[str | bytes, int]]
         if isinstance(outcome, ProtocolError):
-            found = [("", outcome.code)] if outcome.code in DENIED_CODES else []
+            refusals = [("", outcome.code)] if outcome.code in DENIED_CODES else []
         else:
-            found = refused_resources(outcome)
+            refusals = refused_resources(outcome)
         self._note_refusals(
-            services, context, spec, ((name or name_of(request), code) for name, code in found)
+            services, context, spec, ((name or name_of(request), code) for name, code in refusals)
         )
 
     def _note_refusals(
@@ -452,7 +469,10 @@ class Audit:
         spec: HandlerSpec,
         refusals: Iterable[tuple[str | bytes | None, int]],
     ) -> None:
-        """Make an entry for each resource (a name or a topic id) and error code."""
+        """Make an entry for each resource (a name or a topic id) and error code.
+
+        Refusals beyond ENTRIES_PER_CLIENT_MAX get no entry, and are counted as lost.
+        """
         remaining = iter(refusals)
         for name_or_id, code in islice(remaining, ENTRIES_PER_CLIENT_MAX):
             resource = _RESOURCE_TYPES_BY_CODE.get(code)
@@ -462,6 +482,7 @@ class Audit:
             elif isinstance(name_or_id, bytes):
                 topic = services.metadata.state.topics.get(name_or_id)
                 name = name if topic is None else topic.name
+            # Find the first operation that the API needs on this resource and the client lacks.
             operation = next(
                 (
                     access.operation.name
@@ -587,8 +608,10 @@ def _series_entry(
 def _with_topic_names(services: BrokerServices, topics: Iterable[Any]) -> Iterator[Any]:
     """Yield the topics of a request, with names in place of ids."""
     for topic in paced(topics):
-        known = services.metadata.state.topics.get(topic.topic_id)
-        name = topic.name or (uuid_text(topic.topic_id) if known is None else known.name)
+        topic_metadata = services.metadata.state.topics.get(topic.topic_id)
+        name = topic.name or (
+            uuid_text(topic.topic_id) if topic_metadata is None else topic_metadata.name
+        )
         yield dataclasses.replace(topic, name=name)
 
 

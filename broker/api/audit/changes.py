@@ -92,7 +92,9 @@ class ChangedResource:
     partition.
     """
     operation: str | None = None
-    """The right that the change needs, if it is not the first right of the API."""
+    """The name of the ACL operation that the change needs, if it differs from the first operation
+    that the API declares.
+    """
 
 
 def changed_resources(
@@ -140,6 +142,10 @@ def changed_resources(
 def _changes_by_partition(
     spec: ChangeSpec, part: Any, part_leaves: list[Leaf], request_summary: dict[str, Any]
 ) -> Iterator[ChangedResource]:
+    """Yield the changes of one part, grouped by error code.
+
+    `part_leaves` are the part's innermost entries, usually partitions.
+    """
     for error, subset, places in split_by_error(part, part_leaves):
         yield replace(
             _changed_resource(
@@ -152,6 +158,7 @@ def _changes_by_partition(
 def _changes_by_resource(
     spec: ChangeSpec, request: Any, results: list[Any], error: int
 ) -> Iterator[ChangedResource]:
+    """Yield one change for each part of the request, with the error code of its result."""
     by_key: defaultdict[Any, deque[Any]] = defaultdict(deque)
     for index, result in enumerate(paced(results)):
         by_key[index if spec.is_in_order else spec.name(result)].append(result)
@@ -250,6 +257,7 @@ def _call_changes(request: Any, error: int) -> Iterator[ChangedResource]:
 
 
 def _config_type(part: Any) -> str:
+    """Return the resource type that the audit log shows for one resource of AlterConfigs."""
     from ottla.protocol.calls.table import family_of
 
     if part.resource_type == BROKER_TYPE and (family := family_of(part.resource_name)):
@@ -266,6 +274,9 @@ def _config_name(part: Any) -> Any:
 
 
 def _is_user_account_resource(part: Any) -> bool:
+    """Return whether the part addresses a user account, which is sent as a broker resource whose
+    name begins with the prefix USERS.
+    """
     return bool(part.resource_type == BROKER_TYPE and part.resource_name.startswith(USERS))
 
 

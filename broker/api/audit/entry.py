@@ -137,5 +137,5 @@ def _result_name(error: int) -> str:
 
 
 def _encode_line(event: dict[str, Any]) -> bytes:
-    known = {key: value for key, value in event.items() if value is not None}
-    return json.dumps(known, allow_nan=False).encode("ascii") + b"\n"
+    present_fields = {key: value for key, value in event.items() if value is not None}
+    return json.dumps(present_fields, allow_nan=False).encode("ascii") + b"\n"

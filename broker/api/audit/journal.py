@@ -49,8 +49,8 @@ class RepeatCounter:
         """Count an event. Returns False if the event is lost, because there are too many different
         entries.
         """
-        known = self._counts.get(entry)
-        if known is None:
+        time_and_count = self._counts.get(entry)
+        if time_and_count is None:
             client = entry.principal, entry.host
             if (
                 len(self._counts) >= ENTRIES_MAX
@@ -58,8 +58,8 @@ class RepeatCounter:
             ):
                 return False
             self._entries_by_client[client] += 1
-            known = timestamp_ms, 0
-        first_timestamp_ms, count = known
+            time_and_count = timestamp_ms, 0
+        first_timestamp_ms, count = time_and_count
         self._counts[entry] = first_timestamp_ms, count + 1
         return True
 
@@ -114,6 +114,7 @@ class Journal:
         self._period_timer: asyncio.TimerHandle | None = None
         self._lines: deque[bytes] = deque()
         self._waiting_bytes = 0
+        # Set to wake `_write_lines` when a line is queued or the journal closes.
         self._wake = asyncio.Event()
         self._is_written = asyncio.Event()
         self._is_written.set()
@@ -125,6 +126,7 @@ class Journal:
         """The value of `lost` at the last call of `problems`, and the time until which that loss is
         reported.
         """
+        # The value of `lost` at the last log line about lost entries, and that line's time.
         self._reported_lost = 0
         self._reported_ms: int | None = None
         self.written = 0
@@ -185,16 +187,19 @@ class Journal:
                 await self._is_written.wait()
 
     def _flush_repeats(self) -> None:
+        """Queue the lines of the refusals and failures that were counted so far."""
         for line in self._repeat_counter.take(self._node_id):
             self._append(line)
 
     def _begin_period(self) -> None:
+        """Start the timer after which the counted events of all series are written."""
         if self._series and self._period_timer is None:
             self._period_timer = asyncio.get_running_loop().call_later(
                 SERIES_SECONDS, self._end_period
             )
 
     def _end_period(self) -> None:
+        """Queue a line for each series with counted events, and begin the next period."""
         if self._period_timer is not None:
             self._period_timer.cancel()
             self._period_timer = None
@@ -245,10 +250,10 @@ class Journal:
         """Log how many entries were lost, once they can be written again."""
         lost = self.lost - self._reported_lost
         now_ms = self._clock.now_ms()
-        is_early = (
+        was_logged_recently = (
             self._reported_ms is not None and now_ms - self._reported_ms < _LOSS_LOG_INTERVAL_MS
         )
-        if not lost or (not self._is_closing and (self._is_failing or is_early)):
+        if not lost or (not self._is_closing and (self._is_failing or was_logged_recently)):
             return
         logger.warning("the audit log has lost entries: %d", lost)
         self._reported_lost = self.lost

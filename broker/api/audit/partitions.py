@@ -82,8 +82,8 @@ def leaves(
 def split_by_error(
     part: Any, found: Sequence[Leaf]
 ) -> Iterator[tuple[int, Any, tuple[LeafPartition, ...]]]:
-    """Group the leaves in `found` by error code, and yield a tuple for each group: the error code,
-    a copy of `part` with only these leaves, and their (topic, partition) pairs.
+    """Group the leaves in `part_leaves` by error code, and yield a tuple for each group: the error
+    code, a copy of `part` with only these leaves, and their (topic, partition) pairs.
 
     A group is split after `ITEMS_MAX` leaves, because the summary in an audit line truncates longer
     lists.
@@ -102,18 +102,20 @@ def split_by_error(
 
 
 def _keep_leaves(message: Any, paths: list[tuple[int, ...]]) -> Any:
+    """Return a copy of `message` that has only the leaves at these paths (see `Leaf.path`)."""
     field = _list_field(message)
     if field is None:
         return message
     items = getattr(message, field)
-    kept = [
-        _keep_leaves(items[position], [path[1:] for path in below])
-        for position, below in groupby(paths, lambda path: path[0])
+    kept_items = [
+        _keep_leaves(items[position], [path[1:] for path in item_paths])
+        for position, item_paths in groupby(paths, lambda path: path[0])
     ]
-    return dataclasses.replace(message, **{field: kept})
+    return dataclasses.replace(message, **{field: kept_items})
 
 
 def _list_field(message: Any) -> str | None:
+    """Return the name of the message's list field that leads to the leaves, or None for a leaf."""
     return next((field for field in _LIST_FIELDS if hasattr(message, field)), None)
 
 

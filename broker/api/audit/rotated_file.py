@@ -65,6 +65,7 @@ class RotatedFile:
 
     @contextmanager
     def _locked(self) -> Iterator[int]:
+        """Open the file for appending, lock it unless it is a device, and yield its descriptor."""
         file = os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             if not self._is_device:
@@ -74,6 +75,7 @@ class RotatedFile:
             os.close(file)
 
     def _is_current(self, file: int) -> bool:
+        """Return whether the open descriptor `file` is still the file at the configured path."""
         with suppress(FileNotFoundError):
             return os.path.samestat(os.fstat(file), os.stat(self._path))
         return False

@@ -60,10 +60,12 @@ _KNOWN_SETTINGS: Final = frozenset(
     {*TOPIC_CONFIGS, *GROUP_CONFIGS, *CLIENT_METRICS_CONFIGS, *RUN_TIME_BROKER_CONFIGS}
     | {UNDELETE, ARGUMENTS, SCRUB_ARGUMENTS, JOIN, LEAVE, CUT_OFF}
 )
+"""The settings whose values a summary may show."""
 _PUBLIC_ARGUMENTS: Final = frozenset(
     {"name", "topics", "excluded_topics", "groups", "excluded_groups"}
     | {"bytes_per_second", "mechanism", "user"}
 )
+"""The keys of JSON arguments whose values are never secret."""
 _CALL_CHARACTERS_MAX: Final = 32_767
 _SUBJECT_BYTES_MAX: Final = 1 << 19
 
@@ -107,6 +109,10 @@ def call_subject(arguments: bytes, field: str) -> str | None:
 
 
 def _without_secrets(text: str) -> str:
+    """Return the JSON object in `text` with its secrets hidden.
+
+    Any other text is hidden entirely.
+    """
     try:
         parsed = json.loads(text[:_CALL_CHARACTERS_MAX])
         return (
@@ -139,8 +145,12 @@ def _summarize_value(value: Any) -> Any:
     if isinstance(value, bool | int | float):
         return value
     if isinstance(value, list):
-        shown = [_summarize_value(item) for item in value[:ITEMS_MAX]]
-        return shown if len(value) <= ITEMS_MAX else [*shown, f"and {len(value) - ITEMS_MAX} more"]
+        shown_items = [_summarize_value(item) for item in value[:ITEMS_MAX]]
+        return (
+            shown_items
+            if len(value) <= ITEMS_MAX
+            else [*shown_items, f"and {len(value) - ITEMS_MAX} more"]
+        )
     return summary(value)
 
 

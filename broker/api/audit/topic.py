@@ -56,8 +56,8 @@ class AuditTopic:
 
     Each broker writes to a partition that it leads, with acks=all. It therefore needs neither a
     connection nor a password, and its own writes are not requests that it would have to log. A
-    broker that is the preferred leader of no partition adds one for itself, unless it is drained
-    or cordoned.
+    broker that is the preferred leader of no partition adds one for itself, unless an operator has
+    excluded it from new replicas (it is *drained* or *cordoned*).
 
     After a restart or a demotion, another broker may lead this broker's partition. This broker then
     sends its entries to that leader. If `metadata.version` is below 27, the entries instead wait in
@@ -101,6 +101,7 @@ class AuditTopic:
             count += 1
         now_ms = self._clock.timestamp_ms()
         batch = build_batch((None, line.rstrip(b"\n"), (), now_ms) for line in lines[:count])
+        # An int is the id of another broker, whose `serve` appends the batch.
         if isinstance(leader, int):
             await _with_timeout(self._links.call(leader, bytes(batch)))
         else:
@@ -134,19 +135,23 @@ class AuditTopic:
         for _ in range(int(LEADER_WAIT_SECONDS / _POLL_SECONDS)):
             topic = self._metadata.state.topic_named(self._name)
             partitions = () if topic is None else topic.partitions
-            assigned = next(
+            own_partition = next(
                 (info for info in partitions if info.replicas[0] == self._node_id), None
             )
-            if assigned is None and self._node_id in self._drained_or_cordoned():
-                assigned = min(partitions, key=lambda info: info.leader_id is None, default=None)
-            if assigned is None:
+            if own_partition is None and self._node_id in self._drained_or_cordoned():
+                # This broker may not add a partition. Use an existing one, preferably with a
+                # leader.
+                own_partition = min(
+                    partitions, key=lambda info: info.leader_id is None, default=None
+                )
+            if own_partition is None:
                 await self._add_partition(topic)
             elif (
-                assigned.leader_id not in (None, self._node_id)
+                own_partition.leader_id not in (None, self._node_id)
                 and finalized_level(self._metadata.state) >= Level.AUDIT_TOPIC
             ):
-                assert assigned.leader_id is not None
-                return assigned.leader_id
+                assert own_partition.leader_id is not None
+                return own_partition.leader_id
             partition = self._local_leader_partition()
             if partition is not None:
                 return partition
@@ -158,6 +163,7 @@ class AuditTopic:
         return drained_brokers(self._metadata.state) | cordoned_brokers(self._metadata.state)
 
     async def _add_partition(self, topic: TopicMetadata | None) -> None:
+        """Add a partition whose preferred leader is this broker. Create the topic if it is None."""
         if topic is None:
             new_topic = NewTopic(
                 self._name,

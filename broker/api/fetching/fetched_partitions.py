@@ -106,6 +106,7 @@ class FetchedPartition:
                 waiter.wake(self)
 
     def subscribe(self, replica: Partition) -> None:
+        """Make `replica` call `wake` when it changes."""
         if self.replica is not replica:
             self.unsubscribe()
             self.replica = replica
@@ -133,12 +134,14 @@ class FetchSession:
         """The session id for the response. For a closed session it is NO_SESSION."""
         self.epoch = 1
         """The session epoch that the next request must have."""
+        # The monotonic time of the session's last use.
         self.used_ms = 0
         self.fetcher: FetcherKey = ("", "")
         self.history: FetchHistory | None = None
         """Records the time of the last fetch for each partition that leaves the session."""
         self.is_closed = True
         self.partitions: dict[PartitionKey, FetchedPartition] = {}
+        # The partitions that the next fetch must read. The dict serves as an ordered set.
         self.changed: dict[FetchedPartition, None] = {}
         self.reader: Hashable = None
         """The `Reader.key` of the last read.
@@ -147,6 +150,7 @@ class FetchSession:
         """
         self.waiters: dict[Waiter, None] = {}
         self._ranks = count()
+        # How many partitions `note_read` has removed from `changed` since it rebuilt that dict.
         self._removals = 0
 
     def put(self, requested: FetchedPartition) -> FetchedPartition:
@@ -228,6 +232,7 @@ class FetchSession:
                 self.changed, self._removals = dict.fromkeys([*self.changed]), 0
 
     def note_idle(self, partition: FetchedPartition, offsets: Offsets) -> None:
+        """Record the offsets with which the partition has become idle."""
         partition.known = offsets
 
     def mark_idle_except(self, partitions: Iterable[FetchedPartition]) -> None:
@@ -258,6 +263,7 @@ class FetchSession:
             waiter.wake(None)
 
     def leave(self, waiter: Waiter) -> None:
+        """Remove a fetch that has finished waiting. The last fetch frees a closed session."""
         self.waiters.pop(waiter, None)
         if self.is_closed:
             self.maybe_release()
@@ -277,6 +283,7 @@ class FetchSession:
                 self._release(partitions.popitem()[1])
                 pause()
 
+        # Release a large session in the background, with pauses for other tasks.
         detach(release)
 
     def _release(self, partition: FetchedPartition) -> None:

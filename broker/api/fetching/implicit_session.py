@@ -42,8 +42,11 @@ class ImplicitSession(FetchSession):
         super().__init__(codec.by_topic_id, owner)
         self.codec = codec
         self.committed_only = committed_only
+        # Cuts a topic's request bytes into its partition entries, which have a fixed size.
         self._split = re.compile(b".{%d}" % codec.partition_size, re.DOTALL).findall
+        # For each topic, its partitions by their encoded entry in the last request.
         self._by_bytes: dict[TopicKey, dict[bytes, FetchedPartition]] = {}
+        # The topics and partitions of the current request, in its order.
         self._topics: list[tuple[TopicKey, list[FetchedPartition]]] = []
 
     def update(self, topics: list[Topic]) -> bool:
@@ -56,15 +59,18 @@ class ImplicitSession(FetchSession):
         for topic, data in topics:
             if not data:
                 continue
-            pieces = self._split(data)
-            partitions: list[Any] = [*map(self._by_bytes.get(topic, {}).get, pieces)]
-            at = 0
+            encoded_entries = self._split(data)
+            # None marks an entry that is new or has changed. Only those entries are decoded.
+            partitions: list[Any] = [*map(self._by_bytes.get(topic, {}).get, encoded_entries)]
+            entry_index = 0
             for _ in range(partitions.count(None)):
                 if not changes_left:
                     return False
                 changes_left -= 1
-                at = partitions.index(None, at)
-                partitions[at] = self._add_or_update_partition(topic, pieces[at])
+                entry_index = partitions.index(None, entry_index)
+                partitions[entry_index] = self._add_or_update_partition(
+                    topic, encoded_entries[entry_index]
+                )
             self._topics.append((topic, partitions))
             requested += partitions
         distinct = set(requested)

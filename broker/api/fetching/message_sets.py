@@ -91,6 +91,10 @@ def message_set(
 
 
 def _convert(log_slice: LogSlice, fetch_offset: int, version: int, pace: Pace) -> MessageSet:
+    """Convert the slice's records from `fetch_offset` on.
+
+    `pace.step` counts the work done, so that a long conversion does not block the event loop.
+    """
     out = bytearray()
     end_offset = log_slice.end_offset
     batches = memoryview(read_bytes(log_slice.read, log_slice.size, pace))
@@ -125,6 +129,7 @@ def _append_message(
 
     The caller has already validated the record's lengths.
     """
+    # Skip the record's length. The `+ 1` below skips its attributes.
     _, cursor = read_varint(data, cursor)
     timestamp_delta, cursor = read_varint(data, cursor + 1)
     offset_delta, cursor = read_varint(data, cursor)

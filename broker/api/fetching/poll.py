@@ -60,6 +60,9 @@ class DelayedFetch:
 
     The fetch is registered as a waiter of its session until it has its response, or until the
     connection cancels it because the client is gone.
+
+    A *check* is one attempt to complete the waiting fetch, after a partition has changed or the
+    time-out has expired. It is unrelated to `Fetch.check`, which verifies checksums.
     """
 
     __slots__ = (
@@ -84,6 +87,7 @@ class DelayedFetch:
         self._dirty: dict[FetchedPartition | None, None] = {}  # changed since the last check
         self._sizes: dict[FetchedPartition, int] = {}  # the bytes that count towards `min_bytes`
         self._size = 0
+        # The partitions that have more records than their read could return.
         self._backlogged: set[FetchedPartition] = set()
         self._is_checking = True  # a check runs or is scheduled, and will see all changes
         self._is_due = False
@@ -93,6 +97,7 @@ class DelayedFetch:
         client.expire_fetch = self._expire
 
     def begin(self) -> FetchResponse | asyncio.Future[FetchResponse]:
+        """Return the response if it is ready, and otherwise a future for it."""
         try:
             response = self._read()
         except BaseException as error:
@@ -115,6 +120,7 @@ class DelayedFetch:
         self._schedule_check()
 
     def _expire(self) -> None:
+        """End the wait: the next check responds with whatever records there are."""
         self._is_due = True
         self._schedule_check()
 
@@ -129,6 +135,7 @@ class DelayedFetch:
             self._schedule_check()
 
     def _check(self) -> None:
+        """Read again if that may satisfy the fetch, and complete the future if it does."""
         future = self._future
         response: FetchResponse | Exception | None = None
         try:
@@ -168,6 +175,10 @@ class DelayedFetch:
         return self._size >= fetch.min_bytes or len(self._backlogged) == count
 
     def _read(self, *, may_repeat: bool = True) -> FetchResponse | None:
+        """Return the response, or None if the fetch must keep waiting.
+
+        With `may_repeat`, damaged records cause one more read.
+        """
         fetch = self._fetch
         reads, self._saved_reads = self._saved_reads, None
         if reads is None:
@@ -190,6 +201,7 @@ class DelayedFetch:
         return self._read(may_repeat=False)
 
     def _count_bytes(self, read: PartitionRead) -> None:
+        """Update the total that is compared with `min_bytes`, from a partition's latest read."""
         self._size += read.counted_bytes - self._sizes.get(read.requested, 0)
         self._sizes[read.requested] = read.counted_bytes
         if read.backlog_bytes is not None:
