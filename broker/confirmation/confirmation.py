@@ -8,6 +8,9 @@ If the controller does not respond, the broker asks the other brokers. Their com
 a *verdict* (verdict.py), which determines for each partition what may still be served. Heartbeats
 and these questions are numbered. A waiting request's *ticket* is the last number used before the
 request arrived, so only a response to a higher number is recent enough for it.
+
+`Level` lists the values of the cluster's `metadata.version`. `finalized_level` returns the one in
+use.
 """
 
 from __future__ import annotations
@@ -61,6 +64,9 @@ class Confirmation:
 
     While `metadata.version` is below Level.CONFIRMATIONS, the broker is always confirmed. `now_ms`
     includes the time in which the computer was suspended.
+
+    `refuses` probes whether a host and port refuse connections, in which case that broker counts as
+    dead. `patience_ms` is the shortest time that other nodes get to respond.
     """
 
     def __init__(
@@ -124,6 +130,7 @@ class Confirmation:
             or finalized_level(self._metadata.state) < Level.CONFIRMATIONS
         ):
             return True
+        # The confirmation has expired, or expires soon.
         self._ask_controller()
         return now_ms < self._machine.until_ms
 
@@ -231,6 +238,7 @@ class Confirmation:
 
     @property
     def _response_timeout_ms(self) -> int:
+        """How long other nodes may take to respond. Long network round trips extend it."""
         return max(self._response_timeout_ms_min, distance.silence_ms_min())
 
     def _tick(self) -> None:
@@ -262,6 +270,7 @@ class Confirmation:
                 self.on_refusals()
             if self.is_isolated != was_isolated:
                 self.on_isolation()
+        # Wake the requests in `wait`.
         self._changed.fire()
 
     def _ask_controller(self) -> None:
@@ -318,6 +327,7 @@ class Confirmation:
                 logger.debug("broker %d does not report on this one: %s", peer.broker_id, error)
                 await asyncio.sleep(RETRY_MS / 1000)
                 return
+            # The broker refuses connections, so it counts as dead.
             report = None
         self._machine.on_outcome(peer.broker_id, number, report)
         self._update_verdict()

@@ -45,18 +45,24 @@ class ConfirmationMachine:
     `now_ms` includes the time in which the computer was suspended, since a confirmation expires
     meanwhile. All other times are counted in ticks, so that a pause makes no other node seem
     silent.
+
+    In all methods, `offset` is the offset of this broker's metadata, and `patience_ms` is how long
+    a node may take to respond.
     """
 
     def __init__(self, node_id: int) -> None:
+        # The number of the latest heartbeat or question.
         self.number = 0
         self.until_ms = 0
         """The broker is confirmed before this time."""
         self.renew_ms = 0
         """From this time on, a request that needs a confirmation should cause a heartbeat."""
+        # The number of the latest heartbeat that the controller has confirmed.
         self.confirmed_number = 0
         self.unconfirmed_ms = 0
         """The time since the latest confirmation arrived."""
         self._node_id = node_id
+        # The number and the send time of each unconfirmed heartbeat, oldest first.
         self._sent_heartbeats: deque[tuple[int, int]] = deque(maxlen=REMEMBERED_HEARTBEATS_MAX)
         self._handover = (0, 0)
         """The controller epoch and the offset of the latest announced handover.
@@ -97,6 +103,7 @@ class ConfirmationMachine:
         self._declared_dead.clear()
 
     def on_handover(self, position: tuple[int, int]) -> None:
+        """End the confirmation, because this broker is about to lose a partition."""
         self._handover = max(self._handover, position)
         self.until_ms = self.renew_ms = 0
 
@@ -138,7 +145,7 @@ class ConfirmationMachine:
         for peer in self._peers.values():
             peer.silent_ms += TICK_MS * peer.is_asked
 
-    # ---- conclusions. `patience_ms` is how long a node may take to respond.
+    # ---- verdicts
 
     def current_verdict(
         self, brokers: Mapping[int, BrokerRegistration], offset: int, patience_ms: int
@@ -178,6 +185,7 @@ class ConfirmationMachine:
         outcomes = {
             peer: self._peers[peer].report for peer in others if self.has_outcome(peer, ticket)
         }
+        # Wait until each other broker has an outcome or is silent.
         if others - self._silent_broker_ids(brokers, patience_ms) - outcomes.keys():
             return None
         verdict = self._build_verdict(outcomes, brokers, offset, patience_ms)
@@ -205,8 +213,8 @@ class ConfirmationMachine:
         # A silent broker that is fenced may be gone for good, so it is normally ignored. If no
         # broker responds at all, fenced brokers are included, since they may have rejoined
         # unnoticed.
-        counted = silent & self._unfenced_peer_ids(brokers) if reports else silent
-        return len(counted - self._declared_dead) > len(reports)
+        counted_silent_ids = silent & self._unfenced_peer_ids(brokers) if reports else silent
+        return len(counted_silent_ids - self._declared_dead) > len(reports)
 
     def _build_verdict(
         self,

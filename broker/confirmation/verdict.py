@@ -5,6 +5,9 @@ A broker that cannot reach a controller asks the other brokers what their metada
 connections or has no metadata), or is *silent* (it does not respond, and may be leading behind a
 network failure). A *successor* is a replica that a controller may have elected meanwhile. This
 module does no I/O.
+
+The responses *cover* a partition if they rule out that it has a successor. The ELR (eligible leader
+replicas, KIP-966) are replicas outside the ISR that may still be elected.
 """
 
 from __future__ import annotations

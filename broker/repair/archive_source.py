@@ -3,6 +3,9 @@
 The *archive* is the folder or bucket with the cluster's backups and tiered records. An *extent* is
 a range of a partition's offsets that is stored in one place there. A `Copy` is the result of a
 read: the batches, or the reason why there are none.
+
+A *restore point* is the state of a backup from which a topic can be restored. A *page* is an object
+that lists further extents. A `Read` is the request for the damaged offsets.
 """
 
 from __future__ import annotations
@@ -83,8 +86,10 @@ async def _read_from_topic(
         return missing_copy(read.end_offset)
     archived, offset = topic.partitions[log.partition], read.base_offset
     entries = [(entry.leader_epoch, entry.start_offset) for entry in archived.epochs]
-    shared = common_history_end(epoch_ends(entries, archived.end_offset), read.epoch_ends)
-    end_offset = min(read.end_offset, shared)
+    common_end_offset = common_history_end(
+        epoch_ends(entries, archived.end_offset), read.epoch_ends
+    )
+    end_offset = min(read.end_offset, common_end_offset)
     extent = _first_extent_ending_after(archived.extents, offset)
     try:
         if extent is not None and extent.is_page and offset < end_offset:

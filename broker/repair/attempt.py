@@ -4,6 +4,9 @@ A *source* is another replica, the archive (the cluster's backup store), or a lo
 renamed out of use. A *copy* or *piece* is a source's response for some of the damaged offsets. A
 *block* is about 32 KiB of a segment, with one checksum. If no intact copy exists, an operator can
 *give up* the offsets, which replaces them with empty batches.
+
+A copy's outcome is INTACT (the source has the records), EMPTY (the offsets have no records),
+DAMAGED, MISSING or UNAVAILABLE (the source may have the records, but cannot provide them).
 """
 
 from __future__ import annotations
@@ -154,16 +157,21 @@ class RepairAttempt:
         log = self._log
         if (blocks := await read_damaged_blocks(log, self._damage, WRITE_BYTES_MAX)) is None:
             return False
-        found = await OriginalBatchSearch(self._sources, log, blocks, responsive).find(brokers)
+        source_and_blocks = await OriginalBatchSearch(self._sources, log, blocks, responsive).find(
+            brokers
+        )
         self._check_unchanged()
-        if found is None:
+        if source_and_blocks is None:
             return False
-        source, proven = found
-        if (written := await restore(log, blocks, proven)) is None:
+        source, verified_blocks = source_and_blocks
+        if (restored_range := await restore(log, blocks, verified_blocks)) is None:
             raise RangeChanged
         self._counts.from_archive += source == ARCHIVE_SOURCE_ID
         self._note_repaired(
-            written.base_offset, written.end_offset, written.size, source_name(source)
+            restored_range.base_offset,
+            restored_range.end_offset,
+            restored_range.size,
+            source_name(source),
         )
         return True
 
@@ -232,6 +240,7 @@ class RepairAttempt:
         log, pieces = self._log, self._pieces
         base_offset, end_offset = pieces[0][1], pieces[-1][2].end_offset
         batches = await asyncio.to_thread(b"".join, (copy.batches for _, _, copy in pieces))
+        # A source's compaction may have removed transaction markers that this log still needs.
         if any(copy.removed_offset > offset for _, offset, copy in pieces):
             completed = await with_needed_markers(log, base_offset, end_offset, batches)
             if completed is None:
@@ -241,6 +250,7 @@ class RepairAttempt:
         is_loss = self._would_lose_records(base_offset, end_offset, batches)
         for _, offset, copy in pieces:
             if copy.outcome != EMPTY:
+                # The log must know if the source has removed tombstones or markers here.
                 log.deletions.note_repair(compaction_progress_of(copy), offset, copy.end_offset)
         await self._write(base_offset, end_offset, batches, keeps_bytes=is_loss)
         sources = sorted({source for source, _, _ in pieces})

@@ -4,6 +4,9 @@ A `Copy` is the response of a *source*, such as another replica, to a request fo
 Its outcome is INTACT (it has the records), EMPTY (the offsets have no records), DAMAGED, MISSING or
 UNAVAILABLE. Offsets are *given up* if an operator has accepted their loss, and empty batches have
 replaced them.
+
+A `Read` is that request. It has the offsets, and the end offset of each leader epoch in the damaged
+log.
 """
 
 from __future__ import annotations
@@ -131,6 +134,7 @@ def find_originals(batches: bytes, damaged: bytes) -> bytes | None:
     for position, header in iter_headers(batches):
         new = batches[position : position + header.size]
         old = damaged[len(originals) : len(originals) + header.size]
+        # The first 8 bytes of a batch are its base offset.
         if wrong_bits := int.from_bytes(new[:8]) ^ int.from_bytes(old[:8]):
             is_same = wrong_bits.bit_count() == 1 and new[8:] == old[8:]
         else:
@@ -158,24 +162,25 @@ def is_compaction_gap(
     lies elsewhere. The offsets must also rise within `in_range`, or within `in_segment` after a
     partial repair.
     """
-    position, possible = 0, in_range
+    position, possible_offsets = 0, in_range
     while position < len(damaged):
         try:
             header = read_header(damaged, position)
         except DecodeError:
             return False
-        first, end, inner = header.base_offset, header.next_offset, header.size - HEADER_SIZE
+        first, end, body_bytes = header.base_offset, header.next_offset, header.size - HEADER_SIZE
         if not 0 <= first < end or position + header.size > len(damaged):
             return False
-        if inner and damaged.startswith(
-            build_placeholder(first, end, header.leader_epoch, inner), position
+        # A placeholder is a batch that marks its offsets as damaged.
+        if body_bytes and damaged.startswith(
+            build_placeholder(first, end, header.leader_epoch, body_bytes), position
         ):
             position += HEADER_SIZE  # the bytes from before a partial repair follow
-            possible = in_segment
+            possible_offsets = in_segment
         elif crc_matches(damaged, position, header) or (first < end_offset and base_offset < end):
             return False
-        elif first in possible and end <= possible.stop:
-            position, possible = position + header.size, range(end, possible.stop)
+        elif first in possible_offsets and end <= possible_offsets.stop:
+            position, possible_offsets = position + header.size, range(end, possible_offsets.stop)
         else:
             return False
     return bool(damaged)

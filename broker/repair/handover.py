@@ -9,6 +9,8 @@ There are two cases:
   log has already revealed any damage.
 - A follower is *outdated*: it may have missed a tombstone that compaction has removed, and must
   discard its log and copy it again.
+
+`check_piece` reads the next part of a log, which makes the log record any damage in that part.
 """
 
 from __future__ import annotations
@@ -67,6 +69,10 @@ class LogHandovers:
             await asyncio.Event().wait()
 
     async def _hand_over(self, log: Log, is_copied: bool) -> None:
+        """Have the leader check and repair its log, and then delete `log`.
+
+        `is_copied` means that the reassignment has added a replica, so no check is needed.
+        """
         end_offset = 0 if is_copied else log.log_end_offset
         leader_id, offset, progress_ms = None, 0, self._clock.now_ms()
         while self._leaving.get((log.topic_id, log.partition)) is log:
@@ -94,6 +100,9 @@ class LogHandovers:
                     self._leaving.delete(log)
 
     async def _call(self, leader_id: int | None, log: Log, unchecked: Offsets | None) -> int:
+        """Ask the leader to check the next part of `unchecked`, and return the offset that it
+        reached. With None, ask the leader to repair the damage that it found.
+        """
         if leader_id is None:
             raise ProtocolError(ErrorCode.LEADER_NOT_AVAILABLE)
         request = Request(hand_over=HandOver(sender_id=self._sources.node_id, unchecked=unchecked))
@@ -139,6 +148,7 @@ class LeaderLogChecks:
             await asyncio.Event().wait()
 
     def _request_check(self, log: Log) -> bool:
+        """Return whether the log was checked recently. If not, start a check."""
         if log not in self._is_checked and self._group is not None:
             self._is_checked[log] = False
             start_in_group(self._group, self._check(log))

@@ -1,6 +1,10 @@
 """Reads batches from a log of this broker, to repair another replica that is damaged.
 
 The result is a `Copy`: the batches, or the reason why this log cannot provide them.
+
+A `Read` is the request. It has the damaged offsets, and the end offset of each leader epoch in the
+damaged log. A log's *clean offset* is how far it is compacted. Its *removed offset* is how far
+compaction has removed tombstones and transaction markers.
 """
 
 from __future__ import annotations
@@ -31,6 +35,7 @@ meanwhile.
 async def read_copy(log: Log, read: Read) -> Copy:
     """Return checked batches, or why there are none. Raises the errors of `Log.read`."""
     for _ in range(READ_ATTEMPTS_MAX):
+        # Wait until the log has finished examining the damage that reads have found.
         await log.damage.settled()
         truncations, clean_offset = log.truncations, log.rewrites.compacted.clean_offset
         try:
@@ -58,16 +63,20 @@ def knows_transactions(log: Log, base_offset: int) -> bool:
 
 
 async def _read_once(log: Log, read: Read) -> Copy:
-    base_offset, written = read.base_offset, log.written_end_offset
-    shared = min(
-        common_history_end(epoch_ends(log.epochs.entries, written), read.epoch_ends), written
+    base_offset, written_end_offset = read.base_offset, log.written_end_offset
+    common_end_offset = min(
+        common_history_end(epoch_ends(log.epochs.entries, written_end_offset), read.epoch_ends),
+        written_end_offset,
     )
-    offset, end_offset = max(base_offset, log.log_start_offset), min(read.end_offset, shared)
+    offset, end_offset = (
+        max(base_offset, log.log_start_offset),
+        min(read.end_offset, common_end_offset),
+    )
     if offset >= end_offset:
-        is_other = shared <= base_offset < written
-        reason = "has other records there" if is_other else "does not have them"
+        has_other_records = common_end_offset <= base_offset < written_end_offset
+        reason = "has other records there" if has_other_records else "does not have them"
         return Copy(outcome=MISSING, end_offset=read.end_offset, reason=reason)
-    if shared < min(log.rewrites.clean_offset, max(read.epoch_ends.values())):
+    if common_end_offset < min(log.rewrites.clean_offset, max(read.epoch_ends.values())):
         return unavailable_copy(read, "has compacted them with records of another history")
     if (damage := log.damage.at(offset)) is not None:
         return Copy(

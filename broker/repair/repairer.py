@@ -110,13 +110,13 @@ class Repairer:
                 str(retry.failure or "the repair is under way"),
                 tuple(s for s in retry.failure.absent if is_broker(s)) if retry.failure else (),
             )
-            for replica, work in self._repairs.items()
-            for damage, retry in self._refresh_ranges(replica, work)
+            for replica, replica_repair in self._repairs.items()
+            for damage, retry in self._refresh_ranges(replica, replica_repair)
         ]
 
     def retry_now(self) -> None:
-        for work in self._repairs.values():
-            _retry_at_once(work)
+        for replica_repair in self._repairs.values():
+            _retry_at_once(replica_repair)
 
     async def repair_now(
         self,
@@ -137,6 +137,7 @@ class Repairer:
         given_up = offsets if is_given_up else range(0)
         while True:
             log = replica.usable_log
+            # Wait until the log has finished examining the damage that reads have found.
             await log.damage.settled()
             damage = next(
                 (damaged for damaged in log.damage.ranges if damaged.end_offset > offset), None
@@ -160,34 +161,36 @@ class Repairer:
             self.retry_now()
 
     def _on_damage(self, replica: Partition) -> None:
-        if (work := self._repairs.get(replica)) is not None:
+        if (replica_repair := self._repairs.get(replica)) is not None:
+            # A producer has sent a damaged batch again, and its copy can repair the log.
             if replica.resent_batch is not None:
-                _retry_at_once(work)
-            work.changed.set()
+                _retry_at_once(replica_repair)
+            replica_repair.changed.set()
         elif replica.log is not None and replica.log.damage.ranges:
-            work = self._repairs[replica] = _ReplicaRepair()
-            start_in_group(self._group, self._repair_all(replica, work))
+            replica_repair = self._repairs[replica] = _ReplicaRepair()
+            start_in_group(self._group, self._repair_all(replica, replica_repair))
 
     def _refresh_ranges(
-        self, replica: Partition, work: _ReplicaRepair
+        self, replica: Partition, replica_repair: _ReplicaRepair
     ) -> list[tuple[Damage, _RangeRetry]]:
+        """Return the log's damaged ranges with their retry states, and forget former ranges."""
         log = replica.log
         if log is None or not log.health.usable or replica.machine.role is Role.OFFLINE:
             return []
-        previous, now_ms = work.ranges, self._clock.now_ms()
+        previous, now_ms = replica_repair.ranges, self._clock.now_ms()
         damaged = {(damage.base_offset, damage.end_offset): damage for damage in log.damage.ranges}
-        work.ranges = {key: previous.get(key) or _RangeRetry(now_ms) for key in damaged}
-        return [*zip(damaged.values(), work.ranges.values(), strict=True)]
+        replica_repair.ranges = {key: previous.get(key) or _RangeRetry(now_ms) for key in damaged}
+        return [*zip(damaged.values(), replica_repair.ranges.values(), strict=True)]
 
-    async def _repair_all(self, replica: Partition, work: _ReplicaRepair) -> None:
+    async def _repair_all(self, replica: Partition, replica_repair: _ReplicaRepair) -> None:
         try:
-            while current := self._refresh_ranges(replica, work):
-                work.changed.clear()
+            while current := self._refresh_ranges(replica, replica_repair):
+                replica_repair.changed.clear()
                 damage, retry = min(current, key=lambda pair: pair[1].due_ms)
                 if (wait_ms := retry.due_ms - self._clock.now_ms()) > 0:
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(wait_ms / 1000):
-                            await work.changed.wait()
+                            await replica_repair.changed.wait()
                 else:
                     await self._attempt_and_reschedule(replica, damage, retry)
         finally:
@@ -214,6 +217,7 @@ class Repairer:
         if previous_failure is None or previous_failure.state is not failure.state:
             logger.error("%s cannot be repaired now: %s", name, failure)
         # The log is not replaced at once: other replicas may first need it for their own repairs.
+        # `maybe_replace_log` renames its folder, and copies the whole log from another replica.
         needs_new_log = retry.backoff.is_at_max and (
             failure.is_too_large
             or any(part.are_permanently_unacceptable(log) for part in failure.lacking)
@@ -253,8 +257,8 @@ class Repairer:
             )
 
 
-def _retry_at_once(work: _ReplicaRepair) -> None:
-    for retry in work.ranges.values():
+def _retry_at_once(replica_repair: _ReplicaRepair) -> None:
+    for retry in replica_repair.ranges.values():
         retry.due_ms = min(retry.due_ms, 1)  # new ranges are due at 0, and run first
         retry.backoff.reset()
-    work.changed.set()
+    replica_repair.changed.set()

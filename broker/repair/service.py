@@ -34,7 +34,11 @@ CONCURRENT_READS_MAX: Final = 4
 
 
 class RepairService:
-    """Repairs the logs of this broker, and serves the repairs of other brokers."""
+    """Repairs the logs of this broker, and serves the repairs of other brokers.
+
+    `release` reports to the controller which replicas a reassignment may remove. `needed` lists the
+    replicas that it may not remove yet, by partition.
+    """
 
     def __init__(
         self,

@@ -43,8 +43,8 @@ if TYPE_CHECKING:
 
 ARCHIVE_SOURCE_ID: Final = -1
 SET_ASIDE_SOURCE_ID: Final = -2
-"""ARCHIVE and SET_ASIDE_SOURCE_ID are the source ids of the archive and of all set-aside folders.
-Every other source id is a broker id.
+"""ARCHIVE_SOURCE_ID and SET_ASIDE_SOURCE_ID are the source ids of the archive and of all set-aside
+folders. Every other source id is a broker id.
 """
 REPLICA_TIMEOUT_MS: Final = 10_000
 ARCHIVE_TIMEOUT_MS: Final = 60_000
@@ -93,16 +93,18 @@ class SourceResponses:
         compacted any more. Or the replicas have removed tombstones or markers that `log` has not
         applied yet, and it cannot catch up because a damaged log is not compacted.
         """
-        reached = max(self.base_offset, *log.rewrites.compacted)
-        refused = [
+        # `compacted` has two offsets: how far the log is compacted, and how far its tombstones and
+        # markers are removed.
+        compacted_offset = max(self.base_offset, *log.rewrites.compacted)
+        refused_copies = [
             self.copies[source]
             for source in self.sources_with_outcome(UNAVAILABLE)
             if is_broker(source)
         ]
-        return bool(refused) and all(
-            min(copy.removed_offset, copy.end_offset) > reached
+        return bool(refused_copies) and all(
+            min(copy.removed_offset, copy.end_offset) > compacted_offset
             or (copy.reason == COMPACTED_DIFFERENTLY_REASON and not log.config.compacts)
-            for copy in refused
+            for copy in refused_copies
         )
 
     def __str__(self) -> str:
@@ -161,6 +163,9 @@ class RepairSources:
     ) -> SourceResponses:
         """Ask the sources for the offsets. Returns at the first intact copy, so that a slow source
         delays nothing.
+
+        The sources in `distrusted` are not asked, because the log has rejected their batches
+        before.
         """
         read, allows_gaps = (
             _build_read(log, base_offset, end_offset),
@@ -190,8 +195,8 @@ class RepairSources:
             copy = await self._read_set_aside(log, read, damage)
             if copy.outcome != MISSING or copy.end_offset < end_offset:
                 responses.copies[SET_ASIDE_SOURCE_ID] = copy
-        deciding = responses.sources_with_outcome(INTACT)[-1:] or responses.copies
-        offsets = (responses.copies[source].end_offset for source in deciding)
+        deciding_sources = responses.sources_with_outcome(INTACT)[-1:] or responses.copies
+        offsets = (responses.copies[source].end_offset for source in deciding_sources)
         responses.end_offset = min(offsets, default=end_offset)
         return responses
 
@@ -275,6 +280,7 @@ async def _vet_copy(copy: Copy, read: Read, log: Log, damage: Damage) -> Copy:
     discard the segment's checksums. A copy that provably contains the original batches is always
     accepted.
     """
+    # Such batches are used only if they prove to be the original ones.
     is_unproven = copy.outcome == UNAVAILABLE and bool(copy.batches)
     is_gap = copy.outcome == EMPTY and not await asyncio.to_thread(has_given_up, copy)
     if not (copy.outcome == INTACT or is_unproven or is_gap):

@@ -84,8 +84,9 @@ class MoveVerifier:
         release: ReleaseReplicas,
     ) -> None:
         self.needed: dict[PartitionKey, NeededReplicas] = {}
-        """Why moves wait, and how far their proofs are. The controller receives this with the
-        sizes of the logs."""
+        """For each partition, the leaving replicas that are still needed, and how far the log is
+        read. The controller receives this with the sizes of the logs.
+        """
         self._replicas = replicas
         self._metadata = metadata
         self._sources = sources
@@ -95,9 +96,12 @@ class MoveVerifier:
         self._moving: set[PartitionKey] = set()
         """The partitions of this broker that have replicas to remove."""
         self._level = finalized_level(metadata.state)
+        # The partitions for which a verification task runs.
         self._watched: set[PartitionKey] = set()
         self._checked: dict[PartitionKey, tuple[Log, Sequence[int], int]] = {}
-        """The log, the replicas to remove, and the offset below which the log was read for them."""
+        """For each partition: the log, the replicas to remove, and the offset below which the log
+        was read for their removal.
+        """
         self._proofs: dict[PartitionKey, ReplicaRemoval] = {}
         self._has_proofs = asyncio.Event()
         self._verification_slots = asyncio.Semaphore(CONCURRENT_VERIFICATIONS_MAX)
@@ -250,6 +254,7 @@ class MoveVerifier:
         while max(offset, log.log_start_offset) < min(end_offset, log.written_end_offset):
             async with self._read_lock:
                 began_ms = self._clock.now_ms()
+                # Read the next batches from the disk, and verify their checksums.
                 piece = await scrub_piece(log, offset, PIECE_BYTES, compute_in_thread)
                 if piece.checked_bytes >= PIECE_BYTES_MIN:
                     await asyncio.sleep((self._clock.now_ms() - began_ms) / 1000)
@@ -280,6 +285,9 @@ class MoveVerifier:
     async def _replicas_needed_for_repair(
         self, replica: Partition, leaving: Sequence[int], offsets: Mapping[int, Offsets]
     ) -> NeededReplicas | None:
+        """Try to repair the log, and return the leaving replicas that may have what is still
+        damaged. Returns None if there are none.
+        """
         log = replica.usable_log
         damage = next(
             (damaged for damaged in log.damage.ranges if damaged.end_offset > log.log_start_offset),

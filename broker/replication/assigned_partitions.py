@@ -1,4 +1,8 @@
-"""Applies changes of the metadata to this broker's replicas."""
+"""Applies changes of the metadata to this broker's replicas.
+
+A *delta* is one change of the metadata. A function that returns `Steps` is a generator, and other
+tasks can run at each `yield`. `Level` lists the values of `metadata.version`.
+"""
 
 from __future__ import annotations
 
@@ -71,6 +75,9 @@ class AssignedPartitions:
 
     The event `replicas_changed` is set when a log has opened or failed to open, so that the broker
     reports to the controller which replicas cannot serve.
+
+    A replica is *unseeded* while it waits to be restored from a backup. `missing_logs` tracks the
+    replicas whose folder is missing.
     """
 
     def __init__(
@@ -182,6 +189,7 @@ class AssignedPartitions:
         self._with_stale_broker_views = dict.fromkeys(self.partitions)
         for broker_id, view in self._brokers.items():
             if view != before.get(broker_id):
+                # Reconnect to that broker without waiting for the back-off.
                 self._streams.redial(broker_id)
 
     def _queue_changed(self, info: PartitionMetadata) -> None:
@@ -200,14 +208,14 @@ class AssignedPartitions:
         The others are left for the next call, so that a large change does not block the event loop.
         """
         budget = self._settings.updates_per_turn_max
-        for waiting in (self._changed, self._with_stale_broker_views):
-            for key in [*islice(waiting, max(budget, 0))]:
+        for queued_keys in (self._changed, self._with_stale_broker_views):
+            for key in [*islice(queued_keys, max(budget, 0))]:
                 was_here = key in self.partitions
                 self._update(key)
                 budget -= REMOVAL_COST_IN_UPDATES if was_here and key not in self.partitions else 1
                 if budget <= 0:
                     break
-            if waiting:
+            if queued_keys:
                 self._has_queued_updates.set()
                 return
         self._has_queued_updates.clear()
@@ -243,18 +251,21 @@ class AssignedPartitions:
         if must_wait := self.must_wait(partition, info):
             partition.suspend()
         partition.metadata = info
+        # An unmatched log may have committed records that the leader lacks.
         partition.is_unmatched = node_id in info.unmatched_replicas or (
             bool(info.former_directories) and node_id in info.replicas_missing_directory
         )
         partition.apply(partition_view_of(info))
         if partition.machine.is_suspended and not must_wait:
             partition.resume()
+        # After an accepted loss of records, the leader must not reuse their offsets.
         if resume_offset := self.replica_logs.resume_offsets.get((info.topic_id, info.index)):
             is_automatic = self._metadata.state.unclean_election_allowed(partition.topic)
             skip_lost_offsets(partition, resume_offset, is_automatic=is_automatic)
-        missed = self._metadata.state.missed_markers.get(info.topic_id)
-        if missed is not None and partition.is_leader:
-            partition.missed_markers.waiting = tuple(missed.get(info.index, {}).values())
+        # Transaction markers that the partition missed while its topic was deleted.
+        missed_markers = self._metadata.state.missed_markers.get(info.topic_id)
+        if missed_markers is not None and partition.is_leader:
+            partition.missed_markers.waiting = tuple(missed_markers.get(info.index, {}).values())
             with contextlib.suppress(ProtocolError):  # the next append tries again
                 partition.missed_markers.write(partition)
         self._start_or_stop_following(partition, info)
@@ -271,7 +282,7 @@ class AssignedPartitions:
             self._apply_partition(partition, partition.metadata)
 
     def _apply_configs(self, topics: Iterable[TopicMetadata]) -> Steps[None]:
-        notes_per_update = WORK_UNITS_PER_STEP // self._settings.updates_per_turn_max
+        work_units_per_update = WORK_UNITS_PER_STEP // self._settings.updates_per_turn_max
         cost = 0
         for topic in topics:
             for info in topic.partitions:
@@ -284,7 +295,7 @@ class AssignedPartitions:
                     key in self._changed or key in self._with_stale_broker_views
                 ):
                     self._update(key)
-                    cost += notes_per_update
+                    cost += work_units_per_update
                 if (partition := self.partitions.get(key)) is not None:
                     self._configure(partition, topic)
                     cost += WORK_UNITS_PER_CONFIGURE
@@ -309,8 +320,10 @@ class AssignedPartitions:
     def _start_or_stop_following(self, partition: Partition, info: PartitionMetadata) -> None:
         """Start or stop replicating the partition from its leader. Only a follower replicates, and
         only while it is not suspended (see `resume`)."""
-        follows = partition.machine.role is Role.FOLLOWER and not partition.machine.is_suspended
-        if follows and not _has_cancelled_copy(self._settings.node_id, info):
+        is_active_follower = (
+            partition.machine.role is Role.FOLLOWER and not partition.machine.is_suspended
+        )
+        if is_active_follower and not _has_cancelled_copy(self._settings.node_id, info):
             self._streams.follow(partition)
         else:
             self._streams.unfollow((partition.topic_id, partition.index))
@@ -344,6 +357,7 @@ class AssignedPartitions:
         return self._metadata.state.unclean_election_allowed(topic.name)
 
     def must_be_seeded(self, topic: TopicMetadata) -> bool:
+        """Whether the topic is being restored from a backup, so that no replica may start empty."""
         restore = self._metadata.state.restores.get(topic.topic_id)
         return restore is not None and not restore.is_finished
 
@@ -395,6 +409,7 @@ class AssignedPartitions:
         )
         self.partitions[topic.topic_id, index] = partition
         self.by_name[topic.name, index] = partition
+        # Hide the replicas from the garbage collector (REPLICAS_PER_GC_FREEZE).
         self._long_lived.note(len(self.partitions))
         return partition
 
@@ -402,8 +417,8 @@ class AssignedPartitions:
         self.opening.note_progress()
         broker = self._brokers.get(self._settings.node_id)
         is_registered = broker is not None and broker.broker_epoch == self._controller.broker_epoch
-        is_behind = self._is_applying_delta or self._has_queued_updates.is_set()
-        if is_behind or self.replica_logs.has_queued:
+        has_unapplied_metadata = self._is_applying_delta or self._has_queued_updates.is_set()
+        if has_unapplied_metadata or self.replica_logs.has_queued:
             self.opening.note_work_pending()
         else:
             self.opening.note_all_work_done(is_registered=is_registered)

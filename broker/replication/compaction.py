@@ -104,6 +104,7 @@ def can_continue_log(log: Log, source: RemovedDeletions) -> bool:
     deletions = log.deletions
     if log.log_end_offset >= source.end_offset:
         deletions.note_no_deletions_missing_from(log.log_end_offset)
+    # The log is not empty: it has batches or producer state.
     elif log.size_bytes or len(log.producers):
         return not is_outdated(log.log_end_offset, deletions.removed, source)
     else:
@@ -170,7 +171,11 @@ class CompactionContext:
 
 
 class ReplicaCompaction:
-    """Exchanges one replica's compaction progress with the other replicas."""
+    """Exchanges one replica's compaction progress with the other replicas.
+
+    `DeletionLimits` state below which offset a replica may remove deletions. With KEEP_ALL it
+    removes none. `feed` has the leader's subscribed followers.
+    """
 
     __slots__ = (
         "_awaited",
@@ -261,7 +266,9 @@ class ReplicaCompaction:
             return KEEP_ALL
         machine, timestamp_ms = self._machine, self._context.clock.timestamp_ms()
         pending = log.deletions.pending
+        # The offset up to which this replica has expired deletions to remove.
         due_offset = min(pending.due_offset(timestamp_ms), log.rewrites.clean_offset)
+        # The wall time at which the first remaining deletion expires.
         self.waits_since_ms = pending.first_horizon_ms
         if not self._context.followers_report_progress:
             absent = tuple(

@@ -75,6 +75,9 @@ class RecentBatches:
 
     An abort marker clears the cache, so it never contains aborted records. It is also cleared on
     truncation, compaction, a new log start offset and a new leader epoch.
+
+    A batch expires after UNCHECKED_AFTER_APPEND_MS, the time for which a new batch may be sent
+    without verifying its checksum.
     """
 
     __slots__ = ("_batches", "_budget")
@@ -114,14 +117,14 @@ class RecentBatches:
         next_offset, batch, expires_ms = self._batches.get(offset, _NOT_CACHED)
         if next_offset == end_offset:  # a consumer that keeps up
             return batch if len(batch) <= bytes_max and now_ms <= expires_ms else None
-        found: list[bytes] = []
-        while offset in self._batches and len(found) < CACHED_BATCHES_PER_READ_MAX:
+        cached_batches: list[bytes] = []
+        while offset in self._batches and len(cached_batches) < CACHED_BATCHES_PER_READ_MAX:
             offset, batch, expires_ms = self._batches[offset]
-            found.append(batch)
+            cached_batches.append(batch)
             if (bytes_max := bytes_max - len(batch)) < 0 or expires_ms < now_ms:
                 break
             if offset == end_offset:
-                return b"".join(found)
+                return b"".join(cached_batches)
         return None
 
     def clear(self) -> None:
@@ -208,6 +211,7 @@ class Subscriber(Protocol):
     session: Stream
     follower_id: int
     position: int
+    """The next offset to send to the follower."""
     in_flight_bytes: int
     catch_up: bool
 

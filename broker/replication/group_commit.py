@@ -103,16 +103,16 @@ class LogStartCommit:
         while True:
             await self._woken.wait()
             self._woken.clear()
-            moved = [
+            log_starts = [
                 (partition, log, log.log_start_offset)
                 for partition in self._unsaved
                 if (log := partition.log) is not None and log.health.usable
             ]
             self._unsaved.clear()
-            if await self._logs.housekeeping.save_log_starts([log for _, log, _ in moved]):
-                for partition, log, start in moved:
+            if await self._logs.housekeeping.save_log_starts([log for _, log, _ in log_starts]):
+                for partition, log, start in log_starts:
                     self._on_saved(partition, min(start, log.log_start_offset))
             else:
-                for partition, _, _ in moved:
+                for partition, _, _ in log_starts:
                     self.request(partition)
                 await asyncio.sleep(RETRY_MS / 1000)

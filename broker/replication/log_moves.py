@@ -2,6 +2,8 @@
 
 A move builds a *copy* of the log in the target directory while the replica keeps serving. Its last
 step, the *swap*, replaces the log with the copy.
+
+`notify_placement` reports a change in the logs' directories, so that the controller learns of it.
 """
 
 from __future__ import annotations
@@ -87,6 +89,8 @@ class LogMoves:
     - A damaged log moves only after it is repaired, or `ottla scrub give-up` accepts the loss.
     - A log that may have lost records (its LogTrust is not SOUND) moves only after it is compared
       with the leader's. Otherwise the copy would be trusted although it lacks the same records.
+
+    `find` returns this broker's replica of a partition, or None.
     """
 
     def __init__(
@@ -96,6 +100,7 @@ class LogMoves:
         throttle: Throttle,
         clock: Clock,
     ) -> None:
+        # The number of completed moves.
         self.moved = 0
         self._logs = logs
         self._find = find
@@ -277,7 +282,7 @@ class LogMoves:
     async def _move(
         self, key: PartitionKey, partition: Partition, log: Log, directory: LogDirectory
     ) -> None:
-        truncations, removed = log.truncations, log.deletions.removed
+        truncations, removed_deletions = log.truncations, log.deletions.removed
 
         def check() -> None:
             """Raise _CopyAbandoned if the copy is stale or unwanted.
@@ -289,7 +294,7 @@ class LogMoves:
                 or self._find(key) is not partition
                 or partition.log is not log
                 or log.truncations != truncations
-                or log.deletions.removed != removed
+                or log.deletions.removed != removed_deletions
                 or not log.health.usable
                 or not copy.health.usable
                 or copy.log_end_offset < log.log_start_offset
@@ -301,33 +306,35 @@ class LogMoves:
         self._logs.notify_placement()
         if log.log_start_offset:
             copy.reset_to(log.log_start_offset)
-        copy.deletions.inherit(removed)
+        # The copy lacks the same tombstones and markers that compaction has removed from the log.
+        copy.deletions.inherit(removed_deletions)
         check()
         logger.info("%s-%d begins to move to %s", partition.topic, partition.index, directory.path)
-        is_noted = False
+        is_marked_complete = False
         while True:
             await self._copy(log, copy, check)
             copy.advance_log_start(log.deleted_below)
             await asyncio.to_thread(copy.flush)
-            saved = await self._logs.housekeeping.save_log_starts([copy])
-            if saved and not is_noted:
+            is_start_saved = await self._logs.housekeeping.save_log_starts([copy])
+            if is_start_saved and not is_marked_complete:
                 await asyncio.to_thread(self._logs.moving.note_complete, copy)
-                is_noted = True
-            is_whole = await asyncio.to_thread(_has_all_files, copy)
+                is_marked_complete = True
+            has_all_files = await asyncio.to_thread(_has_all_files, copy)
             check()
-            if not is_whole:
+            if not has_all_files:
                 logger.warning("somebody has removed a file of the copy in %s", copy.folder)
                 raise _CopyAbandoned
             stalled_ms = max(replica_log.directory.writer.stalled_ms for replica_log in (log, copy))
             is_announced = self._logs.placement is None or self._logs.placement.may_swap(*key)
-            if not (saved and is_announced) or stalled_ms > SWAP_STALLED_MS_MAX:
+            if not (is_start_saved and is_announced) or stalled_ms > SWAP_STALLED_MS_MAX:
                 await asyncio.sleep(SWAP_RETRY_MS / 1_000)
                 check()
-            elif (retired := self._maybe_swap(partition, log, copy)) is not None:
+            elif (old_folder := self._maybe_swap(partition, log, copy)) is not None:
                 break
         await asyncio.to_thread(self._logs.moving.finish, copy, log.directory)
         if not log.directory.offline:
-            self._logs.retire(retired, log.config)
+            # Hand the old log's renamed folder over for deletion.
+            self._logs.retire(old_folder, log.config)
         self.moved += 1
         logger.info("%s-%d is now in %s", partition.topic, partition.index, directory.path)
 
@@ -338,25 +345,25 @@ class LogMoves:
             check()
             return log.read(copy.log_end_offset, CHUNK_BYTES, end_offset=log.log_end_offset)
 
-        unsynced, damaged_offset = 0, None
+        unsynced_bytes, damaged_offset = 0, None
         while copy.log_end_offset < log.log_end_offset:
-            found = await run_lookup(find)
-            if found is None:
+            log_slice = await run_lookup(find)
+            if log_slice is None:
                 return
             try:
-                data = await asyncio.to_thread(found.read)
+                data = await asyncio.to_thread(log_slice.read)
             except OSError as error:
-                if not isinstance(error, DamagedBatch) or damaged_offset == found.base_offset:
+                if not isinstance(error, DamagedBatch) or damaged_offset == log_slice.base_offset:
                     log.reader.fail_reading(error)
-                damaged_offset = found.base_offset
+                damaged_offset = log_slice.base_offset
                 continue  # the next look-up waits for the repair
             check()
             copy.append_as_follower(memoryview(data), is_checked=True)
             await asyncio.to_thread(copy.write_queued)
             self._throttle.take(len(data), self._clock.now_ms())
-            unsynced += len(data)
-            if unsynced >= FSYNC_INTERVAL_BYTES:
-                unsynced = 0
+            unsynced_bytes += len(data)
+            if unsynced_bytes >= FSYNC_INTERVAL_BYTES:
+                unsynced_bytes = 0
                 await asyncio.to_thread(copy.flush)
             check()
             # Sleep in short steps, so that a new rate or a cancellation ends a long wait.
@@ -375,18 +382,18 @@ class LogMoves:
             raise _CopyAbandoned
         log.write_queued()
         partition.on_written()
-        copied = 0
+        copied_bytes = 0
         while copy.log_end_offset < log.log_end_offset:
-            found = log.read(copy.log_end_offset, CHUNK_BYTES, end_offset=log.log_end_offset)
-            if found is None or copied + found.size > FINAL_COPY_BYTES_MAX:
+            log_slice = log.read(copy.log_end_offset, CHUNK_BYTES, end_offset=log.log_end_offset)
+            if log_slice is None or copied_bytes + log_slice.size > FINAL_COPY_BYTES_MAX:
                 return None
-            copied += found.size
-            copy.append_as_follower(memoryview(found.read()), is_checked=True)
+            copied_bytes += log_slice.size
+            copy.append_as_follower(memoryview(log_slice.read()), is_checked=True)
         copy.write_queued()
         if copy.recovery_point < log.recovery_point or copy.deleted_below < log.deleted_below:
             return None
         try:
-            retired = self._logs.replace(log, copy)
+            old_folder = self._logs.replace(log, copy)
         except OSError as error:
             log.directory.fail(error)
             raise _CopyAbandoned from None
@@ -395,4 +402,4 @@ class LogMoves:
         partition.use_log(copy)
         if partition.flush_due:
             partition.request_flush()
-        return retired
+        return old_folder

@@ -97,8 +97,10 @@ class ReplicaManager:
         self.tail_budget = BatchCacheBudget(settings.tail_bytes)
         self.compaction = CompactionContext(metadata, clock, settings.compaction_wait_ms_max)
         self._logs = log_manager
+        # Stands in for tiered storage until `use_archive` is called.
         self._no_tier: NoRemoteTier | None = NoRemoteTier(metadata)
         self.remote_tier: RemoteTier = self._no_tier
+        # A hold keeps retention from deleting records that are not uploaded yet.
         log_manager.set_hold_provider(self.remote_tier.hold)
         self._metadata = metadata
         self._controller = controller
@@ -107,6 +109,7 @@ class ReplicaManager:
         self._rng = rng or random.Random()
         self._proposals = IsrProposals(settings.node_id, controller, self._rng, self._spawn)
         self._streams = FollowerStreams(self._stream_to)
+        # The numbers for the SUBSCRIBE requests of all streams.
         self._requests = count(1)
         self.throttle_in = Throttle(settings.throttled_rate_in)
         """Limits what throttled replicas of this broker receive, on all streams together."""
@@ -193,13 +196,13 @@ class ReplicaManager:
 
     def partition(self, topic: str, index: int) -> Partition:
         """Return the local replica. Raises UNKNOWN_TOPIC_OR_PARTITION or NOT_LEADER_OR_FOLLOWER."""
-        found = self._by_name.get((topic, index))
-        if found is not None:
-            return found
-        known = self._metadata.state.topic_named(topic)
-        if known is None:
+        replica = self._by_name.get((topic, index))
+        if replica is not None:
+            return replica
+        topic_metadata = self._metadata.state.topic_named(topic)
+        if topic_metadata is None:
             raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-        raise self._missing_replica_error(known, index)
+        raise self._missing_replica_error(topic_metadata, index)
 
     def log_config(self, topic: TopicMetadata) -> LogConfig:
         """Return the topic's log settings, even if it has no replica here."""
@@ -213,13 +216,13 @@ class ReplicaManager:
 
         Raises UNKNOWN_TOPIC_ID for an unknown topic, and otherwise the errors of `partition`.
         """
-        found = self._partitions.get((topic_id, index))
-        if found is not None:
-            return found
-        known = self._metadata.state.topics.get(topic_id)
-        if known is None:
+        replica = self._partitions.get((topic_id, index))
+        if replica is not None:
+            return replica
+        topic_metadata = self._metadata.state.topics.get(topic_id)
+        if topic_metadata is None:
             raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)
-        raise self._missing_replica_error(known, index)
+        raise self._missing_replica_error(topic_metadata, index)
 
     def compaction_limits(self, log: Log) -> DeletionLimits:
         """Return which tombstones `log` may drop, and up to which offset it should be compacted.
@@ -403,6 +406,10 @@ class ReplicaManager:
     # ---- streams
 
     def _stream_to(self, leader_id: int, catch_up: bool) -> FollowerStream:
+        """Start a stream to a leader.
+
+        A `catch_up` stream carries the partitions that are far behind or throttled.
+        """
         stream = FollowerStream(
             leader_id,
             address=lambda: self._address_of(leader_id),
@@ -426,10 +433,11 @@ class ReplicaManager:
         broker = self._metadata.state.brokers.get(broker_id)
         return None if broker is None else (broker.internal_host, broker.internal_port)
 
-    # ---- PartitionHost
+    # ---- for the partitions (PartitionHost in partition.py)
 
     @property
     def level(self) -> int:
+        """The cluster's finalized metadata.version."""
         return finalized_level(self._metadata.state)
 
     def propose(self, partition: Partition, change: IsrChange) -> None:
@@ -460,6 +468,10 @@ class ReplicaManager:
         self.on_damage(partition)
 
     def on_follower_at_damage(self, partition: Partition, damage: Damage) -> bool:
+        """Handle a follower that waits at damaged records of this leader.
+
+        Return whether to send it a placeholder, which marks those offsets as damaged in its log.
+        """
         state = self._metadata.state
         if finalized_level(state) < Level.REPAIRS:
             return False
@@ -476,9 +488,11 @@ class ReplicaManager:
         return action is Action.SEND_PLACEHOLDER
 
     def log_diverged(self, partition: Partition) -> None:
+        """Take a follower offline to copy its log again, because it differs from the leader's."""
         self._health.log_diverged(partition, LogState.DIVERGED)
 
     def log_unproven(self, partition: Partition) -> None:
+        """Take a follower offline to copy its log again, because its files cannot be trusted."""
         self._health.log_diverged(partition, LogState.DAMAGED)
 
     # ---- internals

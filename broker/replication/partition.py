@@ -4,6 +4,8 @@ The state machine (state/partition_machine.py) decides the role, the ISR and the
 returns *effects*: actions that `Partition.run` carries out. Followers do not fetch: they
 *subscribe*, and the leader pushes batches to them. A *marker* is the record that commits or aborts
 a transaction.
+
+`@no_pauses` marks a method that must run without yielding to the event loop.
 """
 
 from __future__ import annotations
@@ -365,6 +367,7 @@ class Partition:
         NOT_ENOUGH_REPLICAS for acks=all, or the errors of `Log.append_as_leader`.
         """
         log = self._appendable_log(acks, expected_leader_epoch)
+        # Damaged batches that could not be read at startup are missing from the producer state.
         if log.damage.unreplayed and not internal:
             check_not_retry_of_damaged(log, batch, has_followers=len(self.replicas) > 1)
         try:
@@ -401,6 +404,7 @@ class Partition:
             raise ProtocolError(
                 ErrorCode.NOT_LEADER_OR_FOLLOWER, f"the leader epoch is {machine.leader_epoch} now"
             )
+        # An optional self-check, which recomputes cached values.
         if checked.is_on:
             machine.compare_cached_isr_state()
         if acks == ACKS_ALL and not machine.enough_replicas:
@@ -440,6 +444,7 @@ class Partition:
             self.feed.awaited_end_offset = end_offset
         if log.config.has_flush_limit and self.flush_due:
             self.request_flush()
+        # Without a writer thread, the batch is already written.
         if not log.directory.writer.is_running:
             self.on_written()
 
@@ -570,7 +575,7 @@ class Partition:
         """Apply the partition's new leader, replicas and ISR."""
         log = self.log
         end = 0 if log is None else log.written_end_offset
-        before, proposed = self.isr, self.machine.isr_state
+        previous_isr, proposed = self.isr, self.machine.isr_state
         self.run(
             self.machine.on_metadata(
                 view,
@@ -580,7 +585,7 @@ class Partition:
                 queued_end=end if log is None else log.log_end_offset,
             )
         )
-        self._note_isr(before, proposed)
+        self._note_isr(previous_isr, proposed)
 
     def suspend(self) -> None:
         """Do not act as leader until `resume`, even if elected.
@@ -594,6 +599,7 @@ class Partition:
         log, now_ms = self.log, self.host.clock.now_ms()
         if log is None or self.machine.role is Role.OFFLINE:
             return
+        # A leader on probation waits for its followers to confirm its log (state/probation.py).
         if self.serving.probation is not None:
             # Followers could not subscribe during the suspension.
             self.serving.probation.began_ms = now_ms
@@ -680,6 +686,7 @@ class Partition:
             self.host.log_failed(self)
 
     def _on_dropped_as_leader(self, log: Log) -> Sequence[Effect]:
+        """Update a leader whose log has discarded unwritten batches because the disk is full."""
         self.requests.note_dropped()
         effects = self.machine.on_unwritten_dropped()
         self.feed.cancel_all(ErrorCode.KAFKA_STORAGE_ERROR)

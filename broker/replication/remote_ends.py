@@ -85,8 +85,8 @@ class RemoteOffsetCache:
         while True:
             await self._wake.wait()
             self._wake.clear()
-            missed, self._looked_up = self._looked_up, {}
-            await self._refresh(list(missed))
+            looked_up, self._looked_up = self._looked_up, {}
+            await self._refresh(list(looked_up))
 
     async def ask(self, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, OffsetBounds]:
         """Query the leaders, bypassing the cache. Partitions without a response are omitted."""
@@ -95,40 +95,40 @@ class RemoteOffsetCache:
             leader_id = self._remote_leader_id(*partition)
             if leader_id is not None:
                 by_leader.setdefault(leader_id, []).append(partition)
-        found: dict[TopicPartition, OffsetReport] = {}
+        reports: dict[TopicPartition, OffsetReport] = {}
         await asyncio.gather(
             *(
-                self._query_leader(*leader_and_partitions, found)
+                self._query_leader(*leader_and_partitions, reports)
                 for leader_and_partitions in by_leader.items()
             )
         )
-        return {partition: report[:2] for partition, report in found.items()}
+        return {partition: report[:2] for partition, report in reports.items()}
 
     async def _refresh(self, partitions: Sequence[TopicPartition]) -> None:
         by_leader: dict[int, list[TopicPartition]] = {}
-        kept: dict[TopicPartition, OffsetReport] = {}
+        new_cache: dict[TopicPartition, OffsetReport] = {}
         for number, partition in enumerate(partitions, 1):
             leader_id = self._remote_leader_id(*partition)
             if leader_id is not None:
                 by_leader.setdefault(leader_id, []).append(partition)
             if partition in self._cache:
-                kept[partition] = self._cache[partition]
+                new_cache[partition] = self._cache[partition]
             if number % _PARTITIONS_PER_PAUSE == 0:
                 await asyncio.sleep(0)
-        self._cache = kept
+        self._cache = new_cache
         await asyncio.gather(
             *(
-                self._query_leader(*leader_and_partitions, kept)
+                self._query_leader(*leader_and_partitions, new_cache)
                 for leader_and_partitions in by_leader.items()
             )
         )
 
     def _remote_leader_id(self, topic: str, index: int) -> int | None:
-        known = self._metadata.state.topic_named(topic)
-        if known is None or not 0 <= index < len(known.partitions):
+        topic_metadata = self._metadata.state.topic_named(topic)
+        if topic_metadata is None or not 0 <= index < len(topic_metadata.partitions):
             self._cache.pop((topic, index), None)  # the topic was deleted
             return None
-        leader_id = known.partitions[index].leader_id
+        leader_id = topic_metadata.partitions[index].leader_id
         if leader_id is None:
             self._cache.pop((topic, index), None)  # without a leader, the lag is unknown
         return None if leader_id == self._node_id else leader_id
@@ -137,7 +137,7 @@ class RemoteOffsetCache:
         self,
         leader_id: int,
         partitions: Sequence[TopicPartition],
-        found: dict[TopicPartition, OffsetReport],
+        reports: dict[TopicPartition, OffsetReport],
     ) -> None:
         channel = await self._channels.maybe_channel_to(leader_id)
         if channel is None:
@@ -166,7 +166,7 @@ class RemoteOffsetCache:
             for position, partition in enumerate(chunk):
                 if ends[position] >= 0:
                     skipped = int.from_bytes(response.skipped_offsets.get(position, b""), "little")
-                    found[partition] = starts[position], ends[position], skipped
+                    reports[partition] = starts[position], ends[position], skipped
 
 
 def _chunks(partitions: Sequence[TopicPartition]) -> Iterator[list[TopicPartition]]:

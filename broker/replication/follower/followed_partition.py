@@ -92,8 +92,13 @@ class FollowedPartition:
         self.rounds = 0
         """The number of truncations since the leader last accepted a subscription."""
         self.loads = 0
-        """How often the look-up of the last batch has been tried without finding it cached."""
+        """How often `_last_batch` has missed the page cache in a row.
+
+        After LOADS_MAX misses, it blocks on the disk.
+        """
+        # Whether consumers read from this follower, as last reported to the leader.
         self.reported_readers = False
+        # The end offset that this follower last acknowledged to the leader.
         self.acknowledged: int | None = None
         self.reported_disk = NO_DELAY
         """How long this follower's disk writes take, as last reported to the leader."""
@@ -102,6 +107,7 @@ class FollowedPartition:
 
     @property
     def saved_log_start_offset(self) -> int:
+        """The log start offset that this replica has saved to disk."""
         return self.partition.machine.low_watermark.saved
 
     def describe(self, broker_epoch: int) -> Subscribe:
@@ -130,16 +136,21 @@ class FollowedPartition:
         )
 
     def _last_batch(self) -> LastBatch | None:
+        """Describe the log's last batch after a crash, so that the leader can compare it with its
+        own. Returns None if no comparison is needed or possible.
+        """
         partition = self.partition
-        is_due = partition.serving.has_unchecked_tail and not partition.is_unproven
-        if not is_due or partition.host.level < Level.TRAILING_FIELDS:
+        needs_comparison = partition.serving.has_unchecked_tail and not partition.is_unproven
+        if not needs_comparison or partition.host.level < Level.TRAILING_FIELDS:
             return None
         log = partition.usable_log
         self.loads += 1
         may_block = self.loads > LOADS_MAX
-        found = last_batch_of(log) if may_block else run_from_page_cache(lambda: last_batch_of(log))
+        last_batch = (
+            last_batch_of(log) if may_block else run_from_page_cache(lambda: last_batch_of(log))
+        )
         self.loads = 0
-        return found
+        return last_batch
 
     def try_keep_unproven_log(self, leader_start_offset: int) -> bool:
         """Return whether an unproven log can be kept, given the leader's log start offset.
@@ -302,6 +313,8 @@ class FollowedPartition:
         partition = self.partition
         log = partition.usable_log
         first = max(offset, log.log_start_offset)
+        # An unmatched replica has not been in sync since an election that may have lost records.
+        # Even its records above the high watermark may be committed.
         end = log.log_end_offset if partition.is_unmatched else partition.high_watermark
         if first < end:
             raise Diverged(first, end)

@@ -7,6 +7,9 @@ partitions that are far behind or throttled, and the *in-sync stream* carries al
 Each message consists of *frames* (stream/frames.py). `deleted_below` is the offset below which
 records were deleted on purpose. A log is *unproven* if no manifest or checkpoint confirms that it
 has all the records that it should have.
+
+A frame's `number` identifies its subscription, or the SUBSCRIBE request to which it responds.
+`partition.full` means that the partition's disk is full or hangs.
 """
 
 from __future__ import annotations
@@ -247,6 +250,7 @@ class FollowerSession:
             if position == log.log_end_offset:
                 self._append(followed, log, body[start:], crc)
                 followed.leader_state = high_watermark, deleted_below
+                # Without a writer thread, the batches are already written.
                 if not log.directory.writer.is_running:
                     self.note_written(followed.partition)
             else:
@@ -278,6 +282,7 @@ class FollowerSession:
     def _on_damaged(
         self, followed: FollowedPartition, position: int, end_offset: int, leader_epoch: int
     ) -> None:
+        """Mark offsets as damaged in this log, because the leader cannot read their records."""
         if self._try_log_change(
             followed, lambda: followed.append_placeholder(position, end_offset, leader_epoch)
         ):
@@ -289,8 +294,8 @@ class FollowerSession:
 
     def _on_subscribed(self, request: int, body: memoryview) -> None:
         fields = frames.SUBSCRIBED_BODY.unpack(body)
-        number, high_watermark, deleted_below, *described, size_bytes = fields
-        leader_log = LeaderCompactionState(*described)
+        number, high_watermark, deleted_below, *compaction_fields, size_bytes = fields
+        leader_log = LeaderCompactionState(*compaction_fields)
         followed = self._requests.pop(request, None)
         if followed is None:
             self._send(frames.frame(frames.UNSUBSCRIBE, number))
@@ -299,6 +304,7 @@ class FollowerSession:
         followed.subscription = number
         try:
             log = followed.partition.usable_log
+            # Tell the log directory that this log will grow to the size of the leader's.
             if size_bytes:
                 key = log.topic_id, log.partition
                 log.directory.incoming.expect(
@@ -437,19 +443,25 @@ class FollowerSession:
             logger.warning(
                 "cannot follow %r from broker %d: %s", followed.partition, self.leader_id, error
             )
-        storage = isinstance(error, ProtocolError) and error.code is ErrorCode.KAFKA_STORAGE_ERROR
-        if storage and followed.subscription is not None:
+        is_storage_error = (
+            isinstance(error, ProtocolError) and error.code is ErrorCode.KAFKA_STORAGE_ERROR
+        )
+        if is_storage_error and followed.subscription is not None:
             self._report_cannot_append(followed)
         else:
-            self._pause(followed, STORAGE_RETRY_MS if storage else RETRY_MS_MAX, unsubscribe=True)
+            self._pause(
+                followed, STORAGE_RETRY_MS if is_storage_error else RETRY_MS_MAX, unsubscribe=True
+            )
 
     def _report_cannot_append(self, followed: FollowedPartition) -> None:
         code = frames.CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
         self._send(frames.frame(frames.CANNOT_APPEND, followed.subscription or 0, code))
         # Wait 1 ms per partition, so that a full disk causes at most 1,000 retries a second.
-        full_ms = max(RETRY_MS_MAX, len(self._followed))
+        full_disk_retry_ms = max(RETRY_MS_MAX, len(self._followed))
         self._pause(
-            followed, full_ms if followed.partition.full else STORAGE_RETRY_MS, unsubscribe=False
+            followed,
+            full_disk_retry_ms if followed.partition.full else STORAGE_RETRY_MS,
+            unsubscribe=False,
         )
 
     # ---- to the leader
@@ -520,6 +532,7 @@ class FollowerSession:
             self._subscribe(followed)
 
     def _acknowledge(self, followed: FollowedPartition) -> None:
+        # The end of the written batches, or of the synced ones if flush.messages=1.
         end_offset = followed.partition.counted_end
         if followed.subscription is None or end_offset == followed.acknowledged:
             return
@@ -562,6 +575,8 @@ class FollowerSession:
         followed.reported_disk = partition.host.disk_delay(partition)
         # Finish queued writes first: the leader treats the log end offset in SUBSCRIBE as written,
         # unless the request reports a slow disk.
+        #
+        # `reported_disk.now_ms` is the disk's current write delay.
         if _is_writing(partition) and (
             followed.reported_disk.now_ms < SLOW_WRITE_MS
             or partition.usable_log.writes.has_slow_steps
@@ -571,6 +586,7 @@ class FollowerSession:
         try:
             subscribe = followed.describe(broker_epoch)
         except NotCached as missing:
+            # Load the bytes into the page cache in a thread, for the next attempt.
             reader_pool.submit(missing.file.pread, missing.size, missing.position)
             self._pause(followed, self._settings.retry_ms, unsubscribe=False)
             return

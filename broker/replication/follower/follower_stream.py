@@ -3,6 +3,9 @@
 A *stream* is a connection on which a leader pushes the batches of the partitions to which a
 follower has *subscribed*. A follower has two streams to a leader. The *catch-up stream* carries the
 partitions that are far behind or throttled, and the *in-sync stream* carries all others.
+
+A stream begins with a handshake. The follower sends a *hello* with its *credit*, the limit on
+unacknowledged bytes, and the leader responds with a *welcome*.
 """
 
 from __future__ import annotations
@@ -52,7 +55,9 @@ class FollowerStream:
     """Maintains one stream to a leader, and subscribes to its partitions on each new connection.
 
     `address` returns the leader's address, and `broker_epoch` this broker's epoch. Each returns
-    None while its value is unknown. See FollowerSession for `requests`, `elsewhere` and `throttle`.
+    None while its value is unknown. `dial` opens the connection. `requests` yields the numbers of
+    SUBSCRIBE requests. `elsewhere` moves a partition to the other stream. `throttle` limits the
+    rate of throttled replicas.
     """
 
     def __init__(
@@ -190,6 +195,7 @@ class FollowerStream:
                 catch_up=self._catch_up,
             )
             self._session = session
+            # Called when a part of a message arrives.
             stream.on_transit = session.on_transit
             activity = "catching up with" if self._catch_up else "following"
             logger.info("%s broker %d at %s:%d", activity, self.leader_id, *address)
@@ -221,16 +227,18 @@ class FollowerStream:
             partition_credit_bytes=partition_credit_bytes,
         )
         try:
-            async with asyncio.timeout(settings.handshake_ms_max / 1000) as waiting:
-                stream.on_transit = partial(self._on_welcome_part, stream, waiting, count())
+            async with asyncio.timeout(settings.handshake_ms_max / 1000) as handshake_timeout:
+                stream.on_transit = partial(
+                    self._on_welcome_part, stream, handshake_timeout, count()
+                )
                 await stream.write(hello.SerializeToString())
-                first = await stream.read()
+                welcome = await stream.read()
         except TimeoutError as error:
             raise StreamClosed("no answer in time") from error
         finally:
             stream.on_transit = None
         try:
-            StreamWelcome.FromString(bytes(first))
+            StreamWelcome.FromString(bytes(welcome))
         except ProtobufDecodeError as error:
             raise StreamClosed("the answer is no welcome") from error
 
@@ -270,18 +278,22 @@ class FollowerStream:
     async def _read_with_pauses(self, session: FollowerSession, stream: ReplicaStream) -> NoReturn:
         """Handle one message per turn of the event loop. While other logs of this broker receive
         appends, pause for twice the handling time, so that clients are not delayed."""
-        append_count, shared_until_ms = self._append_count(), 0
+        append_count, pause_until_ms = self._append_count(), 0
         while True:
             message = await stream.read()
             began_ms = self._clock.now_ms()
             if self._append_count() != append_count:
-                shared_until_ms = began_ms + YIELD_TO_CLIENTS_MS
+                pause_until_ms = began_ms + YIELD_TO_CLIENTS_MS
             session.receive(message)
             append_count, now_ms = self._append_count(), self._clock.now_ms()
-            pause_ms = 2 * (now_ms - began_ms) if now_ms < shared_until_ms else 0
+            pause_ms = 2 * (now_ms - began_ms) if now_ms < pause_until_ms else 0
             await asyncio.sleep(min(pause_ms, PAUSE_MS_MAX) / 1000)
 
     def _tick(self, session: FollowerSession) -> int:
+        """Run the session's timers, and end a silent or unused stream.
+
+        Returns the milliseconds until the next call.
+        """
         now_ms = self._clock.now_ms()
         session.on_tick(now_ms)
         silent_ms = now_ms - session.heard_ms
@@ -324,22 +336,22 @@ class FollowerStreams:
         if leader_id is None:
             self.unfollow(key)
             return
-        target = (leader_id, partition.leader_epoch)
-        if self._followed.get(key) == target:
+        leader_and_epoch = (leader_id, partition.leader_epoch)
+        if self._followed.get(key) == leader_and_epoch:
             return
         self.unfollow(key)
-        self._followed[key] = target
+        self._followed[key] = leader_and_epoch
         self._assign_to_stream(partition, leader_id, catch_up=False)
 
     def switch(self, partition: Partition) -> None:
         """Move a partition between the in-sync and catch-up streams, as its leader requests."""
         key = (partition.topic_id, partition.index)
-        target = self._followed.get(key)
-        if target is None:
+        leader_and_epoch = self._followed.get(key)
+        if leader_and_epoch is None:
             return
         catching_up = self._is_on_catch_up[key]
-        self._streams[target[0], catching_up].unfollow(key)
-        self._assign_to_stream(partition, target[0], catch_up=not catching_up)
+        self._streams[leader_and_epoch[0], catching_up].unfollow(key)
+        self._assign_to_stream(partition, leader_and_epoch[0], catch_up=not catching_up)
 
     def _assign_to_stream(self, partition: Partition, leader_id: int, *, catch_up: bool) -> None:
         self._is_on_catch_up[partition.topic_id, partition.index] = catch_up
@@ -363,9 +375,9 @@ class FollowerStreams:
         return stream is not None and stream.poll_silence()
 
     def unfollow(self, key: PartitionKey) -> None:
-        target = self._followed.pop(key, None)
-        if target is not None:
-            self._streams[target[0], self._is_on_catch_up.pop(key)].unfollow(key)
+        leader_and_epoch = self._followed.pop(key, None)
+        if leader_and_epoch is not None:
+            self._streams[leader_and_epoch[0], self._is_on_catch_up.pop(key)].unfollow(key)
 
     def redial(self, leader_id: int) -> None:
         for (leader, _), stream in self._streams.items():
@@ -386,5 +398,9 @@ class FollowerStreams:
 
     def _stream_of(self, partition: Partition) -> FollowerStream | None:
         key = (partition.topic_id, partition.index)
-        target = self._followed.get(key)
-        return None if target is None else self._streams[target[0], self._is_on_catch_up[key]]
+        leader_and_epoch = self._followed.get(key)
+        return (
+            None
+            if leader_and_epoch is None
+            else self._streams[leader_and_epoch[0], self._is_on_catch_up[key]]
+        )

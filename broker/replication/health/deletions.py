@@ -12,6 +12,9 @@ A deletion removes records on all replicas. The first of these plans that frees 
 Internal, protected and mirrored topics are left alone, and so are topics restored from a backup
 that the operator has not yet released. No plan deletes a record that the archive still needs, or a
 record of a tiered topic.
+
+The *archive* stores backups and tiered records. `logs.hold(log).end_offset` is the offset below
+which the archive needs no more records of that log.
 """
 
 from __future__ import annotations
@@ -160,33 +163,36 @@ def deletion_steps(
             end_offset, lacking = _find_deletion_offset(logs, log, lacking)
             steps.append(_delete_oldest_step(logs, log, end_offset))
         return steps
-    archived = {
+    fully_archived_topics = {
         topic: topic_logs
         for topic, topic_logs in topics.items()
         if all(logs.hold(log).end_offset >= log.log_end_offset for log in topic_logs)
     }
-    records = {
+    freeable_by_topic = {
         topic: sum((freeable[log] for log in topic_logs), DiskSpace())
-        for topic, topic_logs in archived.items()
+        for topic, topic_logs in fully_archived_topics.items()
         if topic_logs[0] in freeable
     }
-    if names := lacking.choose_fewest_covering(records, TOPICS_MAX):
-        emptied = [log for topic in names for log in archived[topic]]
+    if names := lacking.choose_fewest_covering(freeable_by_topic, TOPICS_MAX):
+        emptied = [log for topic in names for log in fully_archived_topics[topic]]
         steps = _larger_segment_steps(emptied, state) if lacking.inodes else []
-        return steps + [_empty_topic_step(archived[topic], state) for topic in names]
-    topic_sizes = {topic: size_of(topic_logs) for topic, topic_logs in archived.items()}
+        return steps + [_empty_topic_step(fully_archived_topics[topic], state) for topic in names]
+    topic_sizes = {
+        topic: size_of(topic_logs) for topic, topic_logs in fully_archived_topics.items()
+    }
     return [
-        _empty_topic_step(archived[topic], state)
+        _empty_topic_step(fully_archived_topics[topic], state)
         # Keep the topic and delete only its records, if that frees as many bytes. If inodes are
         # lacking, delete the topic, since its folders use inodes.
         if not lacking.inodes
-        and records.get(topic, DiskSpace()).size_bytes == topic_sizes[topic].size_bytes
-        else _delete_topic_step(archived[topic], state, lacking)
+        and freeable_by_topic.get(topic, DiskSpace()).size_bytes == topic_sizes[topic].size_bytes
+        else _delete_topic_step(fully_archived_topics[topic], state, lacking)
         for topic in lacking.choose_fewest_covering(topic_sizes, TOPICS_MAX)
     ]
 
 
 def _may_lose_records(logs: LogManager, log: Log, state: ClusterState) -> bool:
+    """Whether a plan may delete records of this log."""
     if log.topic.startswith("__") or log.topic == "_schemas" or log.config.is_tiered:
         return False
     try:

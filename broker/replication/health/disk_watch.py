@@ -34,7 +34,11 @@ SAMPLES_PER_CHECK = 2
 
 
 class DiskWatch:
-    """Samples the write latency of each log directory, and passes it to the replicas there."""
+    """Samples the write latency of each log directory, and passes it to the replicas there.
+
+    In a `DiskDelay`, `now_ms` is the current delay, and `recent_ms` is a slow disk's peak delay
+    until it has recovered.
+    """
 
     def __init__(
         self,
@@ -50,6 +54,7 @@ class DiskWatch:
         """Per directory: (append delays, sync delays)."""
         self._reported = dict.fromkeys(directories, (NO_DELAY, NO_DELAY))
         """Per directory: (delay for ordinary topics, delay for topics with `flush.messages=1`)."""
+        # The partitions that are due for an extra ISR check (`watch`).
         self._watched: dict[Partition, None] = {}
         self._samples = 0
 

@@ -87,6 +87,7 @@ class _DiskAdvisor:
                 self._copies.append(log)
             elif broker_id in partition.replicas:
                 self._replicas.append(log)
+        # `leftovers` knows the files of deleted records, and the set-aside folders.
         leftovers = logs.housekeeping.leftovers
         neighbours = [
             other for other in logs.directories if other.mount_point == directory.mount_point
@@ -143,6 +144,7 @@ class _DiskAdvisor:
         if lacking.inodes:
             indexes = unsaved_index_inodes([*self._replicas, *self._copies])
             lacking += indexes
+            # The ballast files, which reserve space on the disk, need inodes too.
             below_limit += indexes + DiskSpace(inodes=ballast.PIECES_MAX)
         return Problem.with_steps(
             ProblemKind.DISK_FULL,
@@ -160,13 +162,13 @@ class _DiskAdvisor:
         if lacking.inodes and (
             most_segments := self._top_topics(lambda log: len(log.segment_list))
         ):
-            shown = ", ".join(f"{topic} ({count:,})" for topic, count in most_segments)
-            text += f", and the topics with the most segments are {shown}"
+            topics_text = ", ".join(f"{topic} ({count:,})" for topic, count in most_segments)
+            text += f", and the topics with the most segments are {topics_text}"
         if not lacking.size_bytes:
             return text
         if largest := self._top_topics(lambda log: log.size_bytes):
-            shown = ", ".join(f"{topic} ({bytes_text(size)})" for topic, size in largest)
-            text += f", and its largest topics are {shown}"
+            topics_text = ", ".join(f"{topic} ({bytes_text(size)})" for topic, size in largest)
+            text += f", and its largest topics are {topics_text}"
         space, mount_point = self._directory.free_space, self._directory.mount_point
         stored_bytes = sum(
             log.size_bytes for log in self._logs.logs() if log.directory.mount_point == mount_point
@@ -195,6 +197,7 @@ class _DiskAdvisor:
         totals: Counter[str] = Counter()
         for log in self._replicas:
             totals[log.topic] += measure(log)
+        # The unary plus drops the topics whose total is 0.
         return (+totals).most_common(TOPICS_SHOWN_MAX)
 
     def _awaits_archiving(self, log: Log) -> bool:
@@ -203,6 +206,10 @@ class _DiskAdvisor:
     # The steps
 
     def _first_remedy_steps(self, lacking: DiskSpace, ending: str) -> list[Step]:
+        """Return the steps to wait or to enlarge the disk.
+
+        `ending` completes the text of the step that enlarges it.
+        """
         enlarge = self._enlarge_step(lacking, ending)
         if not self._deleted_space.covers(lacking):
             return [enlarge]

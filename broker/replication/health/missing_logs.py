@@ -86,13 +86,13 @@ class MissingLogs:
                 return True
             self.missing.add(key)
             logger.info("%s was undeleted, and this broker has no folder of it", name)
-        is_accepted = key in self._leaderless and info.leader_id == self._node_id
-        if self._node_id in (*info.isr, *info.elr) and not is_accepted:
+        is_loss_accepted = key in self._leaderless and info.leader_id == self._node_id
+        if self._node_id in (*info.isr, *info.elr) and not is_loss_accepted:
             self._failed[key] = ReplicaState.DAMAGED
             self._changed.set()
             return False
         if info.leader_id is not None:
-            if is_accepted:
+            if is_loss_accepted:
                 logger.warning("%s begins empty after an unclean election", name)
             self.forget(key)
             return True

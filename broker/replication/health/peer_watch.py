@@ -134,6 +134,7 @@ class PeerWatch:
     async def tick(self) -> None:
         """Update which brokers are silent, and pass that to the partitions led here."""
         self._tick_clock_ms += TICK_MS
+        # The higher limit for links with a long round-trip time.
         distant_ms = min(distance.silence_ms_min(), self._settings.replica_lag_ms_max // 2)
         self._silence_ms_max = max(self._settings.silence_ms_max, distant_ms)
         self._note_registrations()
@@ -146,6 +147,7 @@ class PeerWatch:
             await for_each(due, self._notify_partition)
 
     def _note_registrations(self) -> None:
+        """Update the live brokers, and restart the time-outs of newly registered ones."""
         before = self._broker_epochs
         self._broker_epochs = {
             peer: broker.broker_epoch
@@ -207,6 +209,7 @@ class PeerWatch:
         return expired
 
     def _report_unreachable(self, partition: Partition) -> None:
+        """Pass the silent leaders to the state machine of a partition that this broker leads."""
         is_reported = finalized_level(self._metadata.state) >= Level.SUCCESSORS
         partition.machine.on_unreachable(self._silent_leaders, is_reported=is_reported)
 

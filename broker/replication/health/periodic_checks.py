@@ -45,6 +45,7 @@ class PeriodicChecks:
         clock: Clock,
         replica_lag_ms_max: int,
     ) -> None:
+        # The replicas to check in the next *round*, which is one pass over them in several ticks.
         self.changed: dict[Partition, None] = {}
         self._replicas = replicas
         self._on_tick = on_tick
@@ -56,13 +57,18 @@ class PeriodicChecks:
         self._first_deadline_ms = NEVER
 
     async def run(self) -> NoReturn:
-        waiting: list[Partition] = []
+        rest_of_round: list[Partition] = []
         while True:
             await asyncio.sleep(self._tick_ms / 1000)
-            if not waiting:
-                waiting = self._begin_round()
-                share = max(TICK_REPLICAS_MIN, math.ceil(len(waiting) / self._ticks_per_round))
-            due, waiting = waiting[:share], waiting[share:]
+            if not rest_of_round:
+                rest_of_round = self._begin_round()
+                replicas_per_tick = max(
+                    TICK_REPLICAS_MIN, math.ceil(len(rest_of_round) / self._ticks_per_round)
+                )
+            due, rest_of_round = (
+                rest_of_round[:replicas_per_tick],
+                rest_of_round[replicas_per_tick:],
+            )
             self._on_tick(due)
             await for_each(due, self._check)
 

@@ -41,8 +41,8 @@ class BatchSource:
     The session supplies these callbacks:
 
     - `send` adds a frame to the next message.
-    - `give_up` cancels a subscription whose log cannot be read.
-    - `send_elsewhere` moves a subscription to the follower's other stream.
+    - `give_up` (`_cancel_unreadable`) cancels a subscription whose log cannot be read.
+    - `send_elsewhere` (`_switch_stream`) moves a subscription to the follower's other stream.
     """
 
     def __init__(
@@ -69,21 +69,28 @@ class BatchSource:
         self._awaiting_repair: dict[Subscription, None] = {}
         """Subscriptions that wait for a repair of the leader's log. Each tick retries them."""
 
-    def find(self, subscription: Subscription, available: int) -> Batches | None:
+    def find(self, subscription: Subscription, message_free_bytes: int) -> Batches | None:
         """Return the next whole batches for the follower, and the offset after them.
 
         Returns None if there is nothing to send or no credit, if a thread is still reading the
         batches from disk, or if the follower's other stream (in-sync or catch-up) has to send them.
+
+        `message_free_bytes` is the room that is left in the message. One batch may exceed it.
         """
         machine = subscription.partition.machine
-        bytes_max = min(available, self._partition_credit_bytes - subscription.in_flight_bytes)
+        bytes_max = min(
+            message_free_bytes, self._partition_credit_bytes - subscription.in_flight_bytes
+        )
         # A catch-up stream waits until half of its credit is free. If it sent whenever a little
         # credit is free, its frames would keep shrinking.
-        bytes_min = min(available, self._partition_credit_bytes // 2) if self._catch_up else 1
+        bytes_min = (
+            min(message_free_bytes, self._partition_credit_bytes // 2) if self._catch_up else 1
+        )
         if bytes_max < bytes_min and subscription.in_flight_bytes and subscription.is_behind:
             return None  # the next acknowledgement requeues the subscription
         is_in_sync = self._follower_id in machine.maximal_isr and not self._catch_up
         if is_in_sync and subscription.read is None:
+            # `feed.tail` caches the leader's newest batches in memory.
             cached = subscription.partition.feed.tail.read(subscription.position, bytes_max)
             if cached is not None:
                 return cached
@@ -96,29 +103,34 @@ class BatchSource:
         return None
 
     def _read_log(self, subscription: Subscription, bytes_max: int) -> Batches | None:
+        # A thread has already read the next batches.
+        """Return the next batches from the log, or None. Starts a thread if they are not cached."""
         if subscription.read is not None:
-            read, subscription.read = subscription.read, None
-            return read
+            loaded_batches, subscription.read = subscription.read, None
+            return loaded_batches
+        # The search raises NotCached if it would wait for the disk. `loads` counts these misses.
+        # After LOADS_MAX of them, the search blocks instead.
         find = partial(subscription.find, bytes_max)
         try:
-            found = run_from_page_cache(find) if subscription.loads < LOADS_MAX else find()
+            next_batches = run_from_page_cache(find) if subscription.loads < LOADS_MAX else find()
         except NotCached as missing:
-            wanted = LogSlice(missing.file, missing.position, missing.size, 0, 0)
-            self._read_cold(subscription, wanted, is_for_look_up=True)
+            uncached_range = LogSlice(missing.file, missing.position, missing.size, 0, 0)
+            self._read_cold(subscription, uncached_range, is_for_look_up=True)
             return None
         subscription.loads = 0
-        if subscription.should_switch_stream(found):
+        if subscription.should_switch_stream(next_batches):
             self._switch_stream(subscription)
             return None
-        if found is None or isinstance(found, tuple):
-            return found
-        if (self._catch_up and found.size >= THREADED_READ_BYTES_MIN) or not self._reader.is_cached(
-            found
-        ):
-            self._read_cold(subscription, found, is_for_look_up=False)
+        # A tuple has batches that are in memory. A LogSlice only locates them in a file.
+        if next_batches is None or isinstance(next_batches, tuple):
+            return next_batches
+        if (
+            self._catch_up and next_batches.size >= THREADED_READ_BYTES_MIN
+        ) or not self._reader.is_cached(next_batches):
+            self._read_cold(subscription, next_batches, is_for_look_up=False)
             return None
         try:
-            return read_checked(found)
+            return read_checked(next_batches)
         except OSError as error:
             subscription.fail_reading(error)
 
@@ -160,6 +172,11 @@ class BatchSource:
         self._reader.read(found, done)
 
     def _on_damage(self, subscription: Subscription, error: NotRepaired) -> None:
+        """Wait for the repair of the leader's log.
+
+        If that takes too long, send a DAMAGED frame, which makes the follower mark these offsets as
+        damaged and continue after them.
+        """
         position = subscription.position
         if (placeholder := subscription.skip_damage(error)) is None:
             self._awaiting_repair[subscription] = None

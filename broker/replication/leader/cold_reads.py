@@ -78,9 +78,9 @@ class ColdReads:
 
 def _read(found: LogSlice) -> CheckedBatches | OSError:
     try:
-        run = read_checked(found)
+        checked_batches = read_checked(found)
     except OSError as error:
         return error
     with contextlib.suppress(OSError):  # the file may be closed by now
         read_ahead(found.fileno(), found.position + found.size, READ_AHEAD_BYTES)
-    return run
+    return checked_batches

@@ -7,6 +7,9 @@ throttled, and the *in-sync stream* carries all others. Each message on a stream
 
 `deleted_below` is the offset below which a partition's records were deleted on purpose, for example
 by retention or DeleteRecords.
+
+A frame's `number` identifies its subscription or its SUBSCRIBE request. *Credit* is the follower's
+limit on unacknowledged bytes.
 """
 
 from __future__ import annotations
@@ -39,7 +42,7 @@ from storage.vfs import NotCached, run_from_page_cache
 logger = logging.getLogger(__name__)
 
 COLD_REQUESTS_MAX = 500
-"""The limit on SUBSCRIBE requests per stream that wait for a disk read."""
+"""The limit on *cold* SUBSCRIBE requests per stream: those that wait for a disk read."""
 
 
 class LeaderSession:
@@ -206,11 +209,16 @@ class LeaderSession:
                 self.follower_id,
                 subscribe.log_end_offset,
             )
-            differs = False
+            last_batch_differs = False
+            # After a crash, a follower describes its last batch, which is compared with the
+            # leader's. A miss of the page cache raises NotCached. After LOADS_MAX misses, the
+            # comparison blocks on the disk instead.
             if subscribe.last_batch is not None and (log := subscription.partition.log) is not None:
                 compare = partial(has_other_batch, log, subscribe)
-                differs = run_from_page_cache(compare) if loads < LOADS_MAX else compare()
-            comparison = subscription.admit(subscribe, request, has_other_batch=differs)
+                last_batch_differs = (
+                    run_from_page_cache(compare) if loads < LOADS_MAX else compare()
+                )
+            comparison = subscription.admit(subscribe, request, has_other_batch=last_batch_differs)
         except NotCached as missing:
             self._subscribe_after_load(request, subscribe, loads, missing)
             return
@@ -254,7 +262,7 @@ class LeaderSession:
         number = subscription.number
         self._next_number += 1
         partition = subscription.partition
-        described = partition.compaction.describe(
+        compaction_state = partition.compaction.describe(
             partition.usable_log,
             self.follower_id,
             subscribe.log_end_offset,
@@ -264,7 +272,7 @@ class LeaderSession:
             number,
             partition.high_watermark,
             partition.deleted_below,
-            *(described or LeaderCompactionState()),
+            *(compaction_state or LeaderCompactionState()),
             0 if self.follower_id in partition.isr else partition.usable_log.size_bytes,
             level=partition.host.level,
         )
@@ -336,6 +344,7 @@ class LeaderSession:
         if self._subscriptions.pop(subscription.number, None) is None:
             return
         subscription.active = False
+        # Discard the batches that were read from the disk for it.
         subscription.read = None
         self._queue.forget(subscription)
         self._with_unsent_state.pop(subscription, None)
@@ -363,17 +372,21 @@ class LeaderSession:
             self._parts.append(frames.state(subscription.number, *offsets))
         self._with_unsent_state.clear()
 
-    def _add_data(self, subscription: Subscription, available: int) -> int:
+    def _add_data(self, subscription: Subscription, frame_bytes_max: int) -> int:
         """Add a DATA frame to the message if flow control allows, and return the size of its
-        batches. `available` is the byte limit for the frame, which one batch may exceed."""
-        if (found := self._source.find(subscription, available)) is None:
+        batches. `frame_bytes_max` is the byte limit for the frame, which one batch may exceed.
+        """
+        if (next_batches := self._source.find(subscription, frame_bytes_max)) is None:
             return 0
-        batches, next_offset = found
+        batches, next_offset = next_batches
         size = sum(map(len, batches))
         partition = subscription.partition
         offsets = partition.machine.high_watermark, partition.usable_log.deleted_below
+        # CheckedBatches were verified after a disk read, and are sent with one checksum.
         fields = (
-            self._checksum_field(subscription, found) if isinstance(found, CheckedBatches) else b""
+            self._checksum_field(subscription, next_batches)
+            if isinstance(next_batches, CheckedBatches)
+            else b""
         )
         header = frames.encode_data_header(
             subscription.number, subscription.position, *offsets, size, fields
@@ -409,11 +422,11 @@ class LeaderSession:
         this send, because the next send may first have to wait for the throttle.
         """
         try:
-            arrived = subscription.has_caught_up()
+            has_caught_up = subscription.has_caught_up()
         except ProtocolError as error:
             self._cancel_unreadable(subscription, error.code)
             return
-        if arrived:
+        if has_caught_up:
             self._switch_stream(subscription)
         else:
             self._queue.add(subscription)

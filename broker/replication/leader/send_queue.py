@@ -122,6 +122,7 @@ class SendQueue:
         """New data lingers until the follower has acknowledged this subscription's data."""
         self._sent_ms = 0
         self._large_limited_until_ms = 0
+        # The shortest round trip measured on this stream.
         self._round_trip_ms = ROUND_TRIP_MS_MAX
 
     # ---- groups
@@ -131,14 +132,14 @@ class SendQueue:
 
         Call this for a new subscription, and after a change of `slow`, `large` or `throttled`.
         """
-        before, group = subscription.group, self._group_of(subscription)
-        if group is before:
+        old_group, group = subscription.group, self._group_of(subscription)
+        if group is old_group:
             return
         subscription.group = group
-        before.in_flight.bytes -= subscription.in_flight_bytes
+        old_group.in_flight.bytes -= subscription.in_flight_bytes
         group.in_flight.bytes += subscription.in_flight_bytes
-        if subscription in before:
-            del before[subscription]
+        if subscription in old_group:
+            del old_group[subscription]
             group[subscription] = None
 
     def _group_of(self, subscription: Subscription) -> SendGroup:
@@ -166,6 +167,8 @@ class SendQueue:
 
     def add(self, subscription: Subscription, *, wakes: bool = True) -> None:
         """Queue a subscription that has data to send. With `wakes`, also schedule a send."""
+        # A group contains only its queued subscriptions. `reading` means that a disk read is in
+        # progress.
         if subscription in subscription.group or subscription.reading or not subscription.active:
             return
         if self._catch_up:
@@ -259,8 +262,12 @@ class SendQueue:
         bytes sent."""
         size = 0
         for _ in range(len(group)):
-            used = group.in_flight.bytes + self._throttled.in_flight.bytes
-            if not group or size >= bytes_max or (used and used >= credit_bytes):
+            used_credit_bytes = group.in_flight.bytes + self._throttled.in_flight.bytes
+            if (
+                not group
+                or size >= bytes_max
+                or (used_credit_bytes and used_credit_bytes >= credit_bytes)
+            ):
                 break
             subscription, _ = group.popitem(last=False)
             size += self._send(subscription, bytes_max - size)
@@ -313,6 +320,7 @@ class SendQueue:
 
     def on_sent(self, subscription: Subscription, size: int, now_ms: int) -> None:
         """Count a frame that ends at the subscription's position as in flight."""
+        # An optional self-check: the subscription must be in the right group.
         if checked.is_on:
             checked.compare(subscription, id(subscription.group), id(self._group_of(subscription)))
         subscription.in_flight.append((subscription.position, size, now_ms))
@@ -338,16 +346,16 @@ class SendQueue:
 
     def on_acknowledged(self, subscription: Subscription, log_end_offset: int, now_ms: int) -> None:
         """Stop counting frames below `log_end_offset` as in flight, and measure the round trip."""
-        freed = 0
+        acknowledged_bytes = 0
         while subscription.in_flight and subscription.in_flight[0][0] <= log_end_offset:
             _, size, sent_ms = subscription.in_flight.popleft()
-            freed += size
-        subscription.in_flight_bytes -= freed
-        subscription.group.in_flight.bytes -= freed
-        if freed and now_ms - sent_ms < self._round_trip_ms:
+            acknowledged_bytes += size
+        subscription.in_flight_bytes -= acknowledged_bytes
+        subscription.group.in_flight.bytes -= acknowledged_bytes
+        if acknowledged_bytes and now_ms - sent_ms < self._round_trip_ms:
             self._round_trip_ms = now_ms - sent_ms
         if (
-            freed < LATE_ACK_BYTES_MIN
+            acknowledged_bytes < LATE_ACK_BYTES_MIN
             or now_ms - sent_ms < self._round_trip_ms + LATE_ACK_THRESHOLD_MS
         ):
             subscription.linger_until_ms = 0

@@ -7,6 +7,8 @@ state is kept.
 
 A follower opens at most one stream of each *kind*. The *catch-up stream* carries the partitions
 that are far behind or throttled, and the *in-sync stream* carries all others.
+
+The follower's handshake message is the *hello*, and the leader's response is the *welcome*.
 """
 
 from __future__ import annotations
@@ -153,6 +155,7 @@ class ReplicationService:
             throttle=self.throttle,
         )
         self._register_session(hello, session)
+        # Called when a part of a message arrives, which shows that the follower is alive.
         stream.on_transit = session.on_transit
         logger.info(
             "broker %d %s from here on",

@@ -4,6 +4,9 @@ Followers do not fetch. A follower *subscribes* to a partition, and the leader t
 over a *stream*, a connection that many partitions share. A follower has two streams to a leader.
 The *catch-up stream* carries the partitions that are far behind or throttled, and the *in-sync
 stream* carries all others.
+
+The *maximal ISR* is the ISR plus a member that the leader has proposed to add. `partition.run`
+carries out the actions that the partition's state machine returns.
 """
 
 from __future__ import annotations
@@ -121,6 +124,7 @@ class Subscription:
         self.partition = partition
         self.follower_id = follower_id
         self.position = position
+        # The leader's log end offset when the subscription began.
         self.backlog_end_offset = partition.machine.log_end_offset
         self.in_flight: deque[tuple[int, int, int]] = deque()
         """Unacknowledged *frames* (sent batches), oldest first: (end offset, bytes, time sent)."""
@@ -139,7 +143,7 @@ class Subscription:
         """Whether the follower's disk is slow."""
         self.throttled = False
         """The cached result of `is_throttled`. Always False on the in-sync stream."""
-        self.loads = 0  # disk reads that the current offset look-up has needed
+        self.loads = 0  # page cache misses of the current search for the next batches
         self.reading = False
         """True while a thread reads this subscription's data from disk."""
         self.read: CheckedBatches | None = None
@@ -184,6 +188,8 @@ class Subscription:
         if not machine.on_subscribe_request(self.follower_id, subscribe.broker_epoch, request):
             raise ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, "it has asked anew since")
         self.on_disk_delay_report(subscribe.disk)
+        # A leader that was elected after a crash is on probation until a follower's log confirms
+        # its own. A follower dissents if its leader epochs match, but its last batch does not.
         probation = partition.serving.probation
         if probation and probation.leader_epoch == subscribe.leader_epoch == machine.leader_epoch:
             probation.on_follower(
@@ -222,8 +228,8 @@ class Subscription:
         # With flush.messages=1 or a slow disk, the follower may not have synced or written up to
         # `position`, so only its acknowledgements count for the high watermark. On the catch-up
         # stream no offset counts, or acks=all could wait for a follower that is still far behind.
-        counts = not (partition.durable or self.catch_up or self.slow)
-        position = self.position if counts else None
+        position_counts = not (partition.durable or self.catch_up or self.slow)
+        position = self.position if position_counts else None
         partition.run(
             partition.machine.on_subscribed(
                 self.follower_id, broker_epoch, position, partition.host.clock.now_ms()
@@ -357,6 +363,8 @@ class Subscription:
         - A throttled follower moves there above THROTTLED_CAUGHT_UP_BYTES, and returns at that lag
           or less. Once it has returned, it moves again only above the larger CAUGHT_UP_BYTES, so
           that it has time to join the ISR.
+
+        `found` is a tuple if the batches are in memory, and a LogSlice if they are on disk.
         """
         if found is None:
             return self.catch_up
@@ -372,15 +380,16 @@ class Subscription:
         if self.follower_id in partition.machine.maximal_isr:
             return False
         follower = partition.machine.followers.get(self.follower_id)
-        arrived = follower is not None and follower.arrived
+        has_caught_up_before = follower is not None and follower.arrived
         if self.is_throttled():
             return self._lags_by_more(
-                CAUGHT_UP_BYTES if arrived else THROTTLED_CAUGHT_UP_BYTES, found
+                CAUGHT_UP_BYTES if has_caught_up_before else THROTTLED_CAUGHT_UP_BYTES, found
             )
         if isinstance(found, tuple):
             return False
         return partition.usable_log.reader.has_more_bytes_than(
-            found, FAR_BEHIND_BYTES if arrived else min(FAR_BEHIND_BYTES, BACKLOG_BYTES)
+            found,
+            FAR_BEHIND_BYTES if has_caught_up_before else min(FAR_BEHIND_BYTES, BACKLOG_BYTES),
         )
 
     def has_caught_up(self) -> bool:
@@ -395,7 +404,11 @@ class Subscription:
         return self.follower_id in self.partition.machine.maximal_isr
 
     def _lags_by_more(self, bytes_max: int, found: Batches | LogSlice | None = None) -> bool:
-        """Whether more than `bytes_max` remain to be sent. Can raise OFFSET_OUT_OF_RANGE."""
+        """Whether more than `bytes_max` remain to be sent. Can raise OFFSET_OUT_OF_RANGE.
+
+        `found` is the result of `find`, if the caller has one. Only a LogSlice locates the batches
+        on disk, so the log is read in the other cases.
+        """
         log = self.partition.usable_log
         if found is None or isinstance(found, tuple):
             try:

@@ -99,8 +99,8 @@ class FolderCleanup:
     async def _clean_up(self) -> None:
         unknown: list[UnusedFolder] = []
         self._kept = []
-        found = await asyncio.to_thread(self._unused.find_all)
-        for folder in found:
+        unused_folders = await asyncio.to_thread(self._unused.find_all)
+        for folder in unused_folders:
             await self._clean_up_folder(unknown, folder)
         self._unused.unknown = unknown
 

@@ -3,6 +3,9 @@
 A log that may have lost records is not deleted. It is *set aside*: its folder is renamed, and the
 replica copies the leader's log. To *seed* a replica is to build its folder from the archive (object
 storage) during a restore from a backup.
+
+`LogState` (log_state.py) records the next step for a damaged or restored log. For example, a
+SUSPECT log opens but may lack records, and a GIVEN_UP log is replaced after an unclean election.
 """
 
 from __future__ import annotations
@@ -219,12 +222,13 @@ class ReplicaLogs:
         """Return a function that opens the log, and is safe to run in any thread."""
         config = self._host.log_config(topic)
         # At partition epoch 0 the partition is new, so no broker has an older log.
-        is_known = topic.partitions[index].partition_epoch > 0
+        may_have_older_log = topic.partitions[index].partition_epoch > 0
         state = self._states.get((topic.topic_id, index))
         placement = self._logs.placement
+        # `is_first` means that a reassignment has just added the replica, so it has no old log.
         copy = None if placement is None else placement.new_copy(topic.topic_id, index)
         is_first = copy is not None and copy.is_first
-        may_exist = is_known and state is not LogState.RENAMED and not is_first
+        may_exist = may_have_older_log and state is not LogState.RENAMED and not is_first
         may_create = state is LogState.NO_SEED or not self._host.must_be_seeded(topic)
         is_new = state is LogState.NO_SEED or _is_joining(self._node_id, topic.partitions[index])
         accepts_loss = self._host.allows_unclean_election(topic)
@@ -268,11 +272,13 @@ class ReplicaLogs:
         self.failed.pop(key, None)
         if (resume_offset := self._logs.absent.resume_offset(*key)) > outcome.log_end_offset:
             self.resume_offsets[key] = resume_offset
-        before = self._states.pop(key, None)
-        if before is LogState.RENAMED:
+        previous_state = self._states.pop(key, None)
+        if previous_state is LogState.RENAMED:
             # This log is new and empty, so mark it as trusted, or it would be replaced again.
             outcome.facts.note_log_matches_leader()
-        if outcome.facts.trust is LogTrust.SOUND or (before is not None and before.is_readable):
+        if outcome.facts.trust is LogTrust.SOUND or (
+            previous_state is not None and previous_state.is_readable
+        ):
             return outcome
         logger.error("%s-%d: %s", topic.name, index, _DISTRUST_REASONS[outcome.facts.trust])
         if len(topic.partitions[index].replicas) == 1:
@@ -332,6 +338,7 @@ class ReplicaLogs:
 
     async def _open_batch(self, queue: dict[PartitionKey, None]) -> None:
         """Open up to BATCH_LOGS_MAX logs, and dequeue each once it has opened or failed."""
+        # Find out first which log directories do not respond.
         await self._logs.find_hanging()
         batch: dict[PartitionKey, TopicMetadata] = {}
         for key in [*islice(queue, BATCH_LOGS_MAX)]:
@@ -405,10 +412,12 @@ class ReplicaLogs:
         action = decide_action(state, self._node_id, partition)
         if action is not Action.REPLACE:
             return action is Action.REOPEN
-        ending = state.ending(is_unmatched=self._node_id in partition.unmatched_replicas)
+        folder_suffix = state.ending(is_unmatched=self._node_id in partition.unmatched_replicas)
         put_aside = partial(self._logs.set_log_aside, accepts_loss=state is LogState.GIVEN_UP)
         try:
-            path = await asyncio.to_thread(put_aside, topic.name, key[1], topic.topic_id, ending)
+            path = await asyncio.to_thread(
+                put_aside, topic.name, key[1], topic.topic_id, folder_suffix
+            )
         except OSError as error:
             logger.error("cannot put the log of %s-%d aside: %s", topic.name, key[1], error)
             if state is LogState.GIVEN_UP:

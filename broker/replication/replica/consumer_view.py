@@ -163,8 +163,12 @@ class ConsumerView:
         """
         self._serving.check_role(may_follow)
         log = self.readable_log
-        found = log.epochs.end_offset_for(leader_epoch, self._usable_log.log_end_offset)
-        return None if found is None else (found[0], max(found[1], log.log_start_offset))
+        epoch_and_end = log.epochs.end_offset_for(leader_epoch, self._usable_log.log_end_offset)
+        return (
+            None
+            if epoch_and_end is None
+            else (epoch_and_end[0], max(epoch_and_end[1], log.log_start_offset))
+        )
 
     def readable_replicas(self) -> list[tuple[int, int, int]]:
         """Return (broker id, log start offset, log end offset) of the leader and its in-sync
@@ -176,14 +180,18 @@ class ConsumerView:
         start, end = self.start_offset, self._usable_log.log_end_offset
         is_tiered = self._usable_log.config.is_tiered  # then every replica can read the archive
         leader_id = self._machine.leader_id
-        found = [] if leader_id is None else [(leader_id, start, end)]
+        replicas = [] if leader_id is None else [(leader_id, start, end)]
         for broker_id, follower in self._machine.followers.items():
             if broker_id in self._machine.isr and follower.log_end_offset is not None:
-                known = None if is_tiered else follower.log_start_offset
-                found.append(
-                    (broker_id, start if known is None else known, follower.log_end_offset)
+                follower_start = None if is_tiered else follower.log_start_offset
+                replicas.append(
+                    (
+                        broker_id,
+                        start if follower_start is None else follower_start,
+                        follower.log_end_offset,
+                    )
                 )
-        return found
+        return replicas
 
     # ---- recent batches
 
@@ -203,13 +211,16 @@ class ConsumerView:
             return None
         if self._cached_offsets is None:
             self._cached_offsets = self._readable_offsets()
+        # An optional self-check, which recomputes the cached offsets.
         elif checked.is_on:
             checked.compare(self.log.folder, self._cached_offsets, self._readable_offsets())
         offsets, offset = self._cached_offsets, position.fetch_offset
         if offsets is None or position.current_leader_epoch not in (self._machine.leader_epoch, -1):
             return None
+        # `offsets[2]` is the log start offset.
         if offset < offsets[2] or not (reader.may_follow or self._machine.role is Role.LEADER):
             return None
+        # The flag selects index 1, the last stable offset, or index 0, the high watermark.
         if offset == (end_offset := offsets[reader.committed_only]):
             return offsets, b""
         batches = self._recent.read(offset, end_offset, max_bytes, self._host.clock.now_ms())
@@ -219,8 +230,11 @@ class ConsumerView:
         """Return the offsets that all consumers see, or None if the replica may have to refuse
         reads.
         """
-        follows = self._serving.serves_as_follower and not self._serving.has_left_isr
-        if (self._machine.role is Role.LEADER or follows) and not self._serving.probation:
+        is_readable_follower = self._serving.serves_as_follower and not self._serving.has_left_isr
+        # A leader on probation waits for its followers to confirm its log (state/probation.py).
+        if (
+            self._machine.role is Role.LEADER or is_readable_follower
+        ) and not self._serving.probation:
             return self._machine.high_watermark, self.last_stable_offset, self.start_offset
         return None
 

@@ -73,6 +73,11 @@ class PartitionMachine:
     otherwise equals `log_end_offset` (SAFETY rule 9).
 
     A follower does not fetch. It *subscribes* to the partition, and the leader then pushes batches.
+
+    A *waiter* is the id of a request that waits for an offset. The *low watermark* is the lowest
+    log start offset that the live replicas have saved, for which DeleteRecords waits. A leader
+    *resigns* by proposing an ISR without itself. The ELR are the replicas outside the ISR that may
+    still be elected (KIP-966). `disk.now_ms` is a disk's current write delay, not a point in time.
     """
 
     __slots__ = (
@@ -130,6 +135,7 @@ class PartitionMachine:
         self.partition_epoch = -1
         self.replicas: tuple[int, ...] = ()
         self.adding_replicas: tuple[int, ...] = ()
+        # The replicas whose disk is full.
         self._full_replicas: tuple[int, ...] = ()
         self.isr_state: IsrState = CommittedIsr(())
         self.min_insync_replicas = min_insync_replicas
@@ -151,6 +157,7 @@ class PartitionMachine:
         self.low_watermark = LowWatermark(ids)
         self._no_proposal_until_ms: int | None = None
         self._own_disk = NO_DELAY
+        # For each ISR member whose disk is far slower than the others, since when it has been so.
         self._slow_since_ms: dict[int, int] | None = None
         self._refresh_cached_isr_state()
 
@@ -168,15 +175,16 @@ class PartitionMachine:
         """
         maximal = self.isr_state.maximal
         required = required_in_sync(self, self.min_insync_replicas)
-        counted = (
+        awaited_followers = (
             self.followers.get(replica, _UNKNOWN_PROGRESS)
             for replica in sorted(maximal - {self.node_id})
         )
-        return maximal, len(self.isr_state.members) >= required, tuple(counted)
+        return maximal, len(self.isr_state.members) >= required, tuple(awaited_followers)
 
     def compare_cached_isr_state(self) -> None:
-        kept = self.maximal_isr, self.enough_replicas, self._awaited_followers
-        checked.compare("the ISR", kept, self._compute_isr_state())
+        """Verify the cached values against fresh ones. This runs only if self-checks are on."""
+        cached_values = self.maximal_isr, self.enough_replicas, self._awaited_followers
+        checked.compare("the ISR", cached_values, self._compute_isr_state())
 
     # ---- state
 
@@ -191,7 +199,10 @@ class PartitionMachine:
 
     @property
     def is_settled(self) -> bool:
-        """Whether the state cannot change with time alone, so that `on_tick` can be skipped."""
+        """Whether the state cannot change with time alone, so that `on_tick` can be skipped.
+
+        A follower has a `mark` while it is behind the leader's log end.
+        """
         if self.role is not Role.LEADER:
             return True
         for follower in self.followers.values():
@@ -201,8 +212,8 @@ class PartitionMachine:
                 or follower.disk.now_ms >= SLOW_WRITE_MS
             ):
                 return False
-        is_complete = len(self.followers) < len(self.isr_state.members)
-        return is_complete and self._own_disk.now_ms < SLOW_WRITE_MS and not self._slow_since_ms
+        are_all_in_isr = len(self.followers) < len(self.isr_state.members)
+        return are_all_in_isr and self._own_disk.now_ms < SLOW_WRITE_MS and not self._slow_since_ms
 
     @property
     def is_adding_replicas(self) -> bool:
@@ -262,6 +273,7 @@ class PartitionMachine:
         if not view.elr:
             self._resignation_pause = NO_PAUSE
         elif new_epoch and self._is_resigning:
+            # This leader has resigned. Wait longer before resigning again.
             self._resignation_pause = self._resignation_pause.doubled(now_ms)
         self._elr = view.elr
         self.leader_id = view.leader_id
@@ -324,8 +336,12 @@ class PartitionMachine:
         self._brokers = brokers
         for replica, follower in self.followers.items():
             broker = brokers.get(replica)
-            known = follower.broker_epoch
-            if broker is not None and known is not None and broker.broker_epoch > known:
+            subscribed_broker_epoch = follower.broker_epoch
+            if (
+                broker is not None
+                and subscribed_broker_epoch is not None
+                and broker.broker_epoch > subscribed_broker_epoch
+            ):
                 follower.forget_position()  # the follower restarted and may have lost records
         effects: list[Effect] = []
         if self.role is Role.LEADER:
@@ -652,11 +668,11 @@ class PartitionMachine:
         self._refresh_cached_isr_state()
 
     def _sync_followers(self, now_ms: int) -> None:
-        wanted = {*self.replicas, *self.isr_state.members} - {self.node_id}
+        follower_ids = {*self.replicas, *self.isr_state.members} - {self.node_id}
         for replica in [*self.followers]:
-            if replica not in wanted:
+            if replica not in follower_ids:
                 del self.followers[replica]
-        for replica in wanted - self.followers.keys():
+        for replica in follower_ids - self.followers.keys():
             # ISR members get `replica_lag_ms_max` to subscribe to a new leader.
             in_sync = replica in self.isr_state.members
             self.followers[replica] = FollowerProgress(
