@@ -18,7 +18,7 @@ from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.reassignment.throttles import resume_step
 
 UNLIMITED = 2**63 - 1
-"""Kafka's default throttle rate."""
+"""Kafka's default throttle rate, which means no limit."""
 BURST_MS = 1_000
 ALL_REPLICAS: Final = "*"
 _NO_BROKERS: Final[frozenset[int]] = frozenset()
@@ -64,8 +64,10 @@ class Throttle:
         if self.is_paused:
             return
         unused_since_ms = float(now_ms - BURST_MS)
-        paid = self._next_allowed_ms
-        start_ms = unused_since_ms if paid is None else max(paid, unused_since_ms)
+        next_allowed_ms = self._next_allowed_ms
+        start_ms = (
+            unused_since_ms if next_allowed_ms is None else max(next_allowed_ms, unused_since_ms)
+        )
         self._next_allowed_ms = start_ms + size * 1_000 / self._bytes_per_second
 
 
@@ -146,8 +148,8 @@ def _parse_brokers(listed: str, index: int) -> frozenset[int] | None:
 # Cached, because all partitions of a topic parse the same list.
 @lru_cache(maxsize=64)
 def _parse_brokers_by_partition(listed: str) -> Mapping[int, frozenset[int]]:
-    found: dict[int, set[int]] = {}
+    brokers_by_partition: dict[int, set[int]] = {}
     for entry in filter(None, map(str.strip, listed.split(","))):
         partition, _, broker = entry.partition(":")
-        found.setdefault(int(partition), set()).add(int(broker))
-    return {partition: frozenset(brokers) for partition, brokers in found.items()}
+        brokers_by_partition.setdefault(int(partition), set()).add(int(broker))
+    return {partition: frozenset(brokers) for partition, brokers in brokers_by_partition.items()}

@@ -112,6 +112,10 @@ class ServingState:
 
     @property
     def serves_as_follower(self) -> bool:
+        """Whether this replica is a follower that consumers may read.
+
+        A *suspended* replica must first restore missing records from the archive.
+        """
         is_ready = not (self._machine.is_suspended or self._awaits_comparison)
         return self._machine.role is Role.FOLLOWER and is_ready
 
@@ -125,6 +129,8 @@ class ServingState:
         """Whether the log must be compared with the leader's before consumers may read it.
 
         It may end in batches that do not belong to it, or contain records that had been deleted.
+
+        Its trust is SOUND unless its files may have been removed or replaced.
         """
         log = self.log
         return self.has_unchecked_tail or (

@@ -56,9 +56,9 @@ class WaitingRequests:
         if the leader epoch changes.
         """
         future, wait = CommitFuture(), self._machine.wait_deleted
-        number = self._register(future, wait, before_offset, self._machine.leader_epoch)
-        if number is not None:
-            future.on_cancel(partial(self.forget, number))
+        waiter_id = self._register(future, wait, before_offset, self._machine.leader_epoch)
+        if waiter_id is not None:
+            future.on_cancel(partial(self.forget, waiter_id))
         return future
 
     def forget(self, number: int) -> None:
@@ -93,12 +93,12 @@ class WaitingRequests:
         self, waiter: Waiter, wait: Callable[[int, int], int | None], offset: int, leader_epoch: int
     ) -> int | None:
         try:
-            number = wait(offset, leader_epoch)
+            waiter_id = wait(offset, leader_epoch)
         except ProtocolError as error:
             waiter.fail(error)
             return None
-        if number is None:
+        if waiter_id is None:
             waiter.finish(None)
         else:
-            self._waiters[number] = waiter
-        return number
+            self._waiters[waiter_id] = waiter
+        return waiter_id

@@ -75,6 +75,8 @@ class LowWatermark:
     deleted record.
 
     `saved` is this broker's own saved log start offset.
+
+    A follower is *live* if its broker is `eligible`: neither fenced nor shutting down.
     """
 
     __slots__ = ("_waiters", "saved")

@@ -114,6 +114,7 @@ class DelayHistory:
 
     @property
     def is_stuck(self) -> bool:
+        """Whether one disk operation has been running for SAMPLES_UNTIL_STUCK samples."""
         return self._running_samples >= SAMPLES_UNTIL_STUCK
 
     def on_sample(self, longest_ms: int, running_ms: int) -> None:
@@ -123,19 +124,20 @@ class DelayHistory:
         self._running_samples = (
             self._running_samples + 1 if running_ms > self._running_samples * SAMPLE_MS / 2 else 0
         )
+        # Round down to DELAY_STEP_MS_MIN times a power of two, or to 0.
         steps = min(max(self._window), _DELAY_MS_MAX) // DELAY_STEP_MS_MIN
-        now_ms = DELAY_STEP_MS_MIN << (steps.bit_length() - 1) if steps else 0
-        if now_ms >= SLOW_WRITE_MS:
+        current_delay_ms = DELAY_STEP_MS_MIN << (steps.bit_length() - 1) if steps else 0
+        if current_delay_ms >= SLOW_WRITE_MS:
             self._slow_samples, self._fast_samples = self._slow_samples + 1, 0
             if self._slow_samples >= SUSTAINED_SLOW_SAMPLES:
                 if not self._peak_delay_ms:
                     doubled = max(2 * self._recovery_ms, RECOVERY_MS_MIN)
                     self._recovery_ms = min(doubled, RECOVERY_MS_MAX)
-                self._peak_delay_ms = max(self._peak_delay_ms, now_ms)
+                self._peak_delay_ms = max(self._peak_delay_ms, current_delay_ms)
         else:
             self._slow_samples, self._fast_samples = 0, self._fast_samples + 1
             if self._fast_samples * SAMPLE_MS >= self._recovery_ms:
                 self._peak_delay_ms = 0
             if self._fast_samples * SAMPLE_MS >= 2 * RECOVERY_MS_MAX:
                 self._recovery_ms = 0
-        self.delay = DiskDelay(now_ms, max(now_ms, self._peak_delay_ms))
+        self.delay = DiskDelay(current_delay_ms, max(current_delay_ms, self._peak_delay_ms))

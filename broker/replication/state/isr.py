@@ -85,11 +85,15 @@ class ProposeIsr:
 
 @dataclass(slots=True)  # not frozen, for speed
 class WaitersReleased:
+    """The waiting requests with these ids have succeeded."""
+
     waiters: tuple[int, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class WaitersFailed:
+    """The waiting requests with these ids fail with `code`."""
+
     waiters: tuple[int, ...]
     code: ErrorCode
 

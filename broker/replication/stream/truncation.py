@@ -85,10 +85,10 @@ def compare_logs(
         return ResetTo(log_start_offset)
     if subscribe.log_end_offset < log_start_offset:
         return ResetTo(log_start_offset)
-    found = end_offset_for(entries, subscribe.last_epoch, log_end_offset)
-    if found is None:
+    epoch_and_end = end_offset_for(entries, subscribe.last_epoch, log_end_offset)
+    if epoch_and_end is None:
         return ResetTo(log_start_offset)
-    leader_epoch, end_offset = found
+    leader_epoch, end_offset = epoch_and_end
     if leader_epoch == subscribe.last_epoch and subscribe.log_end_offset <= end_offset:
         return Matched()
     return Diverging(leader_epoch, end_offset)
