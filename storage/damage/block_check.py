@@ -29,10 +29,12 @@ DIFFERING_BYTES_MAX: Final = 8 << 20
 If a longer span differs although its batches are valid, the whole file is treated as foreign.
 """
 FLIP_SEARCH_BYTES_MAX: Final = 512 << 20
-"""The search for a flipped offset ends after checksums of so many bytes, about 0.1 s."""
+"""The search for a flipped offset ends after it has checksummed this many bytes (about 0.1 s)."""
 
 
 class MatchingBlocks(NamedTuple):
+    """Consecutive blocks that match their checksums, with their bytes."""
+
     start: BlockBoundary
     end: BlockBoundary
     data: memoryview
@@ -96,7 +98,7 @@ def first_differing_block(
 
 
 def has_damage(start: BlockBoundary, end: BlockBoundary, ranges: Sequence[Damage]) -> bool:
-    """Whether one of the ranges has bytes between the boundaries, or lacks bytes there."""
+    """Whether one of the `ranges` has corrupt or missing bytes between the two boundaries."""
     return any(
         damage.position < end.position and start.position < damage.position + max(damage.size, 1)
         for damage in ranges
@@ -151,18 +153,22 @@ def find_flipped_offset(
     if end.position - start.position > DIFFERING_BYTES_MAX:
         return {}
     data = batches.read(start.position, end.position - start.position)
+    # Each batch's offsets must lie between those of its two neighbours.
     lowest = [start.offset, *(header.next_offset for _, header in headers)]
     limits = [*(header.base_offset for _, header in headers[1:]), end.offset]
     crc, tried_bytes = start.crc, 0
     for (position, header), low, limit in zip(headers, lowest, limits, strict=False):
-        at = position - start.position
+        data_position = position - start.position
         for offset in (header.base_offset ^ 1 << bit for bit in range(63)):
             if low <= offset < limit - header.last_offset_delta:
-                if (tried_bytes := tried_bytes + len(data) - at) > FLIP_SEARCH_BYTES_MAX:
+                if (tried_bytes := tried_bytes + len(data) - data_position) > FLIP_SEARCH_BYTES_MAX:
                     return {}
-                if checksum(data[at + 8 :], checksum(offset.to_bytes(8), crc)) == end.crc:
+                if (
+                    checksum(data[data_position + 8 :], checksum(offset.to_bytes(8), crc))
+                    == end.crc
+                ):
                     return {position: offset}
-        crc = checksum(data[at : at + header.size], crc)
+        crc = checksum(data[data_position : data_position + header.size], crc)
     return {}
 
 
@@ -187,6 +193,7 @@ def indexes_agree(segment: Segment, found: MatchingBlocks) -> bool:
     """Whether the segment's index entries for these blocks are right. Raises DecodeError."""
     start, end, data = found
     last_header = len(data) - _HEADER.size
+    # The verified offset index entries, as (last offset of a batch, its position in `data`).
     indexed = [(start.offset - 1, 0)]
     for offset, position in segment.indexes.offsets.between(start.offset, end.offset):
         if not 0 <= (at := position - start.position) <= last_header:

@@ -16,6 +16,9 @@ The checksums of consecutive pieces are accumulated. At the end of the segment, 
 with the recorded content. A segment that lacks block checksums receives them at that point.
 
 The sparse indexes need no checksum, because each entry can be compared with its batch.
+
+`segment.changes` is a counter. It is read before work in a thread, and `is_unchanged` then shows
+whether the result still applies to the segment.
 """
 
 from __future__ import annotations
@@ -90,7 +93,10 @@ class _ExpectedContent(NamedTuple):
     content: SegmentContent | None
     blocks: BlockChecksums | None
     saved_offsets: Callable[[], SavedOffsets]
-    """Creates a SavedOffsets, since each walk needs its own."""
+    """Creates a reader of the base offsets that compaction saved.
+
+    Each walk needs its own reader.
+    """
     may_change_file: bool
     """Whether a block mismatch may lead to rewriting base offsets or to setting the file aside.
 
@@ -143,6 +149,7 @@ async def _load_blocks(log: DamagedLog, segment: Segment) -> BlockChecksums | No
 def _read_and_compare(
     segment: Segment, batches: BatchWalker, written: _ExpectedContent, offset: int, end_offset: int
 ) -> _PieceResult:
+    """Walk one piece, and compare its batches with those that were written. Blocks."""
     piece = _walk_piece(segment, batches, offset, end_offset, _PIECE_BYTES)
     _compare_with_written_batches(segment, batches, written, offset, piece)
     return piece
@@ -198,7 +205,10 @@ def _find_faulty_batches(
     end: BlockBoundary,
     piece: _PieceResult,
 ) -> bool:
-    """Find the damaged or moved batches of a block that differs. Returns False if it has none."""
+    """Find the batches of a mismatching block that are damaged or have a corrupt base offset.
+
+    Adds them to `piece`. Returns False if the block has no such batch.
+    """
     entries = _IndexEntryCollector(segment, batches, written.saved_offsets(), None)
     headers: list[tuple[int, BatchHeader]] = []
 
@@ -208,15 +218,17 @@ def _find_faulty_batches(
             headers.append((position, item))
 
     block = _walk_piece(segment, batches, start.offset, end.offset, batches.size, visit)
-    new = [damage for damage in block.damage if damage not in (*batches.known, *piece.damage)]
-    piece.damage += new
+    new_damage = [
+        damage for damage in block.damage if damage not in (*batches.known, *piece.damage)
+    ]
+    piece.damage += new_damage
     # Only a log that was compacted on this broker has a file with saved base offsets. A replica
     # that copied a compacted log must search for the flipped bit by the block checksums.
-    proven = {} if new else find_flipped_offset(batches, start, end, headers)
+    proven_offsets = {} if new_damage else find_flipped_offset(batches, start, end, headers)
     if written.may_change_file:
-        piece.moved |= entries.moved | proven
-        piece.confirmed_positions.update(proven)
-    return bool(new or entries.moved or proven)
+        piece.moved |= entries.moved | proven_offsets
+        piece.confirmed_positions.update(proven_offsets)
+    return bool(new_damage or entries.moved or proven_offsets)
 
 
 def _mark_blocks_damaged(
@@ -315,6 +327,7 @@ async def check_piece(
         elif piece.has_wrong_index:
             log.damage.note_damaged_index(f"an index of {segment.path}.log")
             log.damage.rebuild_indexes(segment)
+        # `scrubbed` holds the running checksums of the pieces that were read so far.
         is_whole = scrubbed is not None and scrubbed.blocks.size == batches.size
         segment.scrubbed = None if is_whole else scrubbed
         if scrubbed and is_whole and not segment.damage and segment.is_unchanged(changes):
@@ -341,15 +354,16 @@ def _resume_scrub_sums(segment: Segment, offset: int) -> ScrubProgress | None:
             RunningChecksums.empty(offset, has_blocks=has_blocks) for has_blocks in (False, True)
         )
         return ScrubProgress(headers, blocks, segment.changes)
-    before = segment.scrubbed
-    if before is None or before.changes != segment.changes:
+    progress = segment.scrubbed
+    if progress is None or progress.changes != segment.changes:
         return None
     # Return a copy, since the check before a replica move and a scrub may read one segment at the
     # same time.
-    return replace(before, headers=before.headers.copy(), blocks=before.blocks.copy())
+    return replace(progress, headers=progress.headers.copy(), blocks=progress.blocks.copy())
 
 
 def _has_aborted_index_checksum(segment: Segment) -> bool:
+    """Whether a checksum covers the segment's index of aborted transactions."""
     index = segment.transactions
     return index.is_checked and index.checksum is not None
 
@@ -381,6 +395,7 @@ def _compare_content(
 
 
 def _note_content(log: DamagedLog, segment: Segment, sums: RunningChecksums) -> None:
+    """Use `sums` as the segment's checksums if none are recorded yet."""
     if segment.content is None:
         _adopt_checksums(log, segment, sums)
 
@@ -412,6 +427,7 @@ async def compute_missing_checksums(log: DamagedLog) -> None:
 
 
 async def _restore_offsets(log: DamagedLog, segment: Segment, piece: _PieceResult) -> None:
+    """Overwrite the corrupt base offsets in the file with the correct values in `piece.moved`."""
     file, path = segment.file, segment.file_path(names.LOG_SUFFIX)
 
     def write() -> None:
@@ -453,6 +469,7 @@ async def _check_checksum_file(
 async def _check_transactions(
     log: DamagedLog, segment: Segment, piece: _PieceResult, reopen: FileReopener
 ) -> None:
+    """Check the segment's index of aborted transactions, and save or rebuild it if it is wrong."""
     index, changes = segment.transactions, segment.changes
     is_intact = await log.damage.in_thread(partial(index.is_file_intact, reopen))
     if not segment.is_unchanged(changes):
@@ -500,6 +517,10 @@ def _walk_piece(
     bytes_max: int,
     visit: Callable[[int, BatchHeader | Damage], None] | None = None,
 ) -> _PieceResult:
+    """Walk the batches from `offset` up to `end_offset` or `bytes_max`, and collect the damage.
+
+    `visit` receives each batch header or damaged range, with its position in the file.
+    """
     piece = _PieceResult(end_offset)
     for position, item in batches.walk(*find_walk_start(segment, batches, offset), resolves=True):
         if isinstance(item, Damage):
@@ -605,12 +626,12 @@ class _IndexEntryCollector:
         entries.
         """
         segment = self._segment
-        wrong = [
+        wrong_offsets = [
             at
             for at, position in segment.indexes.offsets.between(offset, end_offset)
             if self._offsets.floor(at) != (at, position)
         ]
-        wrong += [
+        wrong_offsets += [
             at
             for timestamp, at in segment.indexes.times.between(offset, end_offset)
             if self._times.floor_offset(at) != (timestamp, at)
@@ -623,7 +644,7 @@ class _IndexEntryCollector:
         def is_damaged(at: int) -> bool:
             return any(damaged.base_offset <= at < damaged.end_offset for damaged in damage)
 
-        return all(map(is_damaged, wrong))
+        return all(map(is_damaged, wrong_offsets))
 
 
 DAMAGE_JOBS: Final = DamageJobs(

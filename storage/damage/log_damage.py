@@ -72,12 +72,14 @@ SUSPICIONS_MAX: Final = 64
 """The most queued suspicions. Further suspicions are dropped, and the next read raises them again.
 """
 MANIFEST_RANGES_MAX: Final = 64
+"""The most damaged ranges whose offsets are stored in the manifest."""
 RETRY_MS: Final = 1_000
+"""The pause after a job has failed."""
 _IDLE_WAKE_DELAY_MS: Final = 10
 
 
 class NotRepaired(NotDownloaded):
-    """A look-up needs a damaged range.
+    """A look-up needs a damaged range. The reader may wait `wait_ms` for the repair and retry.
 
     `damage` is None if the look-up only waits for a background check.
     """
@@ -180,9 +182,13 @@ class LogDamage:
         self.on_change: Callable[[], object] = lambda: None
         self.unreplayed: list[UnreplayedRange] = []
         self.replay_offset: int | None = None
-        """Producers and transactions are provisional from this offset on."""
+        """The offset from which a replay is pending, or None.
+
+        The producer state and the aborted transactions are provisional from there on.
+        """
         self.has_snapshot_producers = False
-        """Whether a snapshot has supplied the producers of first segments that were removed.
+        """Whether the log's first segments were removed, so that their producers are known only
+        from a snapshot.
 
         A replay would forget those producers, so it derives only the aborted transactions.
         """
@@ -203,12 +209,15 @@ class LogDamage:
         self._waiters: Waiters = {}
         self._jobs: dict[Hashable, _Job] = {}
         self._task: asyncio.Task[None] | None = None
+        # While `_is_inline` is set, jobs run in the calling thread, without an event loop.
         self._is_inline = self.is_opening = True
 
     def open(
         self, unreplayed: list[UnreplayedRange], replay_offset: int | None, suspects: list[int]
     ) -> None:
-        """Complete the opening of the log. Blocks. Raises OSError."""
+        """Complete the opening of the log: examine the offsets in `suspects`, and run a pending
+        replay. Blocks. Raises OSError.
+        """
         log = self._log
         assert log is not None
         for offset in suspects:
@@ -273,6 +282,7 @@ class LogDamage:
 
     @property
     def is_busy(self) -> bool:
+        """Whether a task on the event loop is running the queued jobs."""
         return self._task is not None
 
     def error(self, what: object, damage: Damage | None = None) -> NotRepaired:
@@ -368,6 +378,7 @@ class LogDamage:
             self._log.directory.damage_count += 1
 
     def note_unreplayed(self, found: Iterable[UnreplayedRange], *, is_local: bool = True) -> None:
+        """Remember the ranges that a replay has skipped. `refresh` describes `is_local`."""
         for skipped in found:
             if skipped not in self.unreplayed:
                 self.unreplayed.append(skipped)
@@ -383,20 +394,22 @@ class LogDamage:
         """
         if (log := self._log) is None:
             return
-        before = self.ranges
+        old_ranges = self.ranges
         ranges = [d for segment in log.segments for d in segment.damage]
-        known = set(before)
-        for new in (
-            damage for damage in ranges if damage not in known and not self.at(damage.base_offset)
+        known_ranges = set(old_ranges)
+        for new_damage in (
+            damage
+            for damage in ranges
+            if damage not in known_ranges and not self.at(damage.base_offset)
         ):
-            first, last = new.base_offset, new.end_offset - 1
+            first, last = new_damage.base_offset, new_damage.end_offset - 1
             logger.error(
-                "%s: offsets %d to %d are damaged: %s", self._name, first, last, new.reason
+                "%s: offsets %d to %d are damaged: %s", self._name, first, last, new_damage.reason
             )
             self._found_ms = self.clock.now_ms()
             self._producers_wait_since_ms = None
             log.directory.damage_count += (
-                is_local and new.base_offset not in self._saved_in_manifest[0]
+                is_local and new_damage.base_offset not in self._saved_in_manifest[0]
             )
         self.ranges = ranges
         is_due = self._is_replay_due
@@ -409,7 +422,7 @@ class LogDamage:
             self._save(partial(log.facts.record, is_hint=True))
         if is_due and self.unreplayed:
             self._queue_job("replay", partial(self._implementation.replay, log))
-        if ranges != before:
+        if ranges != old_ranges:
             self.on_change()
         if self._waiters:  # wake them later, not in the middle of the caller's change
             loop = _running_loop()
@@ -432,6 +445,7 @@ class LogDamage:
         return False
 
     def _save(self, record: Callable[[ManifestEdit], None]) -> None:
+        """Pass the damaged offsets and the replay offset to `record`, if they have changed."""
         offsets = tuple(damage.base_offset for damage in self.ranges[:MANIFEST_RANGES_MAX])
         if (offsets, self.replay_offset) != self._saved_in_manifest:
             self._saved_in_manifest = offsets, self.replay_offset
@@ -439,15 +453,16 @@ class LogDamage:
                 partial(Manifest.changed, damaged_offsets=offsets, replay_offset=self.replay_offset)
             )
 
-    # The work
+    # Running the jobs
 
     async def settled(self) -> None:
         """Wait until no work is left."""
-        await asyncio.sleep(0)  # the report of a thread may be on its way
+        await asyncio.sleep(0)  # a worker thread may have just scheduled a report on the loop
         while self._task is not None:
             await asyncio.wait([self._task])
 
     async def in_thread(self, work: Callable[[], T]) -> T:
+        """Run `work` in a thread, or at once while the jobs run without an event loop."""
         return work() if self._is_inline else await asyncio.to_thread(work)
 
     def remember_loop(self) -> None:
@@ -461,6 +476,7 @@ class LogDamage:
             self.loop.call_soon_threadsafe(call)
 
     def _queue_job(self, key: Hashable, job: _Job) -> None:
+        """Queue `job` in place of a waiting job with the same key, and start running the jobs."""
         self._jobs[key] = job
         if self._is_inline or self._task is not None:
             return

@@ -32,20 +32,24 @@ REPLAY_LOOK_BACK_BYTES: Final = 64 << 20
 which the index refers.
 """
 _FINAL_READ_BYTES_MAX: Final = 128 << 10
+"""If at most this many bytes were appended during a round of `_catch_up`, the rest is read on the
+event loop.
+"""
 _CATCH_UPS_MAX: Final = 32
+"""The most rounds in which a thread replays the batches that were appended meanwhile."""
 
 
 async def replay_up_to(replayer: Replayer, log: DamagedLog, end_offset: int) -> bool:
     """Apply the batches below `end_offset` in a thread. Returns False if they changed meanwhile."""
-    rewrites = log.rewrites.count
+    rewrite_count = log.rewrites.count
     while replayer.offset < end_offset:
         segment = log.segment_at(replayer.offset)
-        changes, stop = segment.changes, min(end_offset, segment.next_offset)
-        read = partial(replayer.read, segment, segment.batches(), stop)
+        changes, stop_offset = segment.changes, min(end_offset, segment.next_offset)
+        read = partial(replayer.read, segment, segment.batches(), stop_offset)
         new_damage = await log.damage.in_thread(read)
         log.health.check_readable()
         close_surplus_files(log)
-        if log.rewrites.count != rewrites or not segment.is_unchanged(changes):
+        if log.rewrites.count != rewrite_count or not segment.is_unchanged(changes):
             return False
         if segment.add_damage(new_damage):
             log.damage.refresh()
@@ -65,7 +69,8 @@ async def replay(log: DamagedLog) -> None:
                 segment.replace_aborted(first, segment.next_offset, aborted)
         oldest = log.segments[0]
         lacks_start = offset == oldest.base_offset and bool(oldest.damage) and not oldest.size
-        # Otherwise the snapshot has producers that the replay could not find.
+        # Keep the present producer state if it came from a snapshot with producers that the replay
+        # could not find.
         if not (damage.has_snapshot_producers or lacks_start):
             log.producers = replayer.producers
         log.on_rewritten()  # the last stable offset may have changed
@@ -139,6 +144,7 @@ async def rebuild_transactions(log: DamagedLog, segment: Segment) -> None:
     )
     if index.is_damaged and not may_be_torn:  # a crash during a save is no fault of the disk
         log.damage.note_damaged_index(segment.file_path(names.TRANSACTION_INDEX_SUFFIX))
+    # An empty index is correct for a segment without abort markers, which saves the replay.
     if index.is_unknown and await _has_no_abort_marker(log, segment):
         return
     while not segment.removed and not index.is_checked:
@@ -179,18 +185,22 @@ def replayer_before_segment(log: DamagedLog, segment: Segment) -> Replayer:
     """Return a replayer that begins before every transaction that reaches into `segment`."""
     index, offset = segment.transactions, segment.base_offset
     entries = [] if index.is_checked or index.is_damaged else index.unchecked_entries()
-    lowest = min(
+    lowest_offset = min(
         (min(transaction.first_offset, transaction.last_stable_offset) for transaction in entries),
         default=-1,
     )
-    provisional, margin_bytes = log.damage.replay_offset, 0
+    replay_offset, margin_bytes = log.damage.replay_offset, 0
+    # Go back to a checked index entry. Its last stable offset lies before every transaction that
+    # was still open there.
     for previous in reversed([earlier for earlier in log.segments if earlier.base_offset < offset]):
-        last = previous.transactions.last_entry_if_checked()
-        if last is not None and (provisional is None or last.last_offset < provisional):
-            offset = last.last_stable_offset
+        last_entry = previous.transactions.last_entry_if_checked()
+        if last_entry is not None and (
+            replay_offset is None or last_entry.last_offset < replay_offset
+        ):
+            offset = last_entry.last_stable_offset
             break
         offset = previous.base_offset
-        margin_bytes += previous.size if previous.next_offset <= lowest else 0
+        margin_bytes += previous.size if previous.next_offset <= lowest_offset else 0
         if margin_bytes >= REPLAY_LOOK_BACK_BYTES:
             break
     return Replayer(offset, ProducerState(), 0)

@@ -36,7 +36,8 @@ class Checkpointer:
         self._snapshots = snapshots
         self._facts = facts
         self.noted = checkpoints.log(log.key)
-        """What the checkpoints hold, or will hold after the next commit."""
+        """This log's entry in the checkpoints, as it is on disk or will be after the next commit.
+        """
 
     def note(self) -> None:
         """Note the recovery point, the log start offset and the leader epochs in
@@ -52,6 +53,8 @@ class Checkpointer:
             self.noted = checkpoint
             self._checkpoints.note_log(log.key, checkpoint)
             self._snapshots.stored.drop_old(log.recovery_point, log.segment_list.base_offsets)
+        # The checkpoints also keep a summary of the log's manifest, the file that lists its
+        # segments.
         cached = log.recorder.cached(log.log_start_offset, log.deleted_below, self._facts.trust)
         self._checkpoints.note_manifest(log.key, cached)
 
@@ -79,11 +82,11 @@ class Checkpointer:
         unlinked anyway, and the commit is tried again.
         """
         log = self._log
-        count, noted = log.segment_list.count_unlinkable(now_ms), self.noted
+        unlinkable_count, noted = log.segment_list.count_unlinkable(now_ms), self.noted
         is_noted = noted is None or noted.log_start_offset >= log.segment_list.base_offsets[0]
-        if is_noted and (count or log.recorder.has_start_marker):
+        if is_noted and (unlinkable_count or log.recorder.has_start_marker):
             is_committed = self._checkpoints.try_commit()
-            log.segment_list.unlink_removed(count)
+            log.segment_list.unlink_removed(unlinkable_count)
             is_committed = is_committed or self._checkpoints.try_commit()
             start_offset = noted.log_start_offset if noted else 0
             log.recorder.note_start_saved(start_offset, is_saved=is_committed)

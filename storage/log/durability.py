@@ -67,6 +67,7 @@ class Durability:
         log = self._log
         active, end_offset = log.segment_list.active, log.log_end_offset
         self._snapshots.take(producers)
+        # Recovery has nothing to read again below this snapshot.
         log.replay.work = 0
         if log.index_point >= end_offset:
             return lambda: None
@@ -77,7 +78,8 @@ class Durability:
     def flush(
         self, *, everything: bool, closing: bool = False, then: Callable[[], None] | None = None
     ) -> None:
-        """Sync the log, and then call `then`.
+        """Sync the log, and then call `then`. Without `everything`, the active segment is left out.
+        With `closing`, the active segment's indexes are saved too.
 
         Blocks. Raises KAFKA_STORAGE_ERROR if the disk fails.
         """
@@ -91,7 +93,7 @@ class Durability:
             if isinstance(error, IndexesNotSaved) or error.errno in OUT_OF_DESCRIPTORS_ERRNOS:
                 log.health.raise_disk_error(error)
             if isinstance(error, FileNotFoundError) and log.health.fault is not None:
-                return  # deleted meanwhile
+                return  # the log was deleted meanwhile
             # Fail the directory even if the disk is only full: the kernel may have dropped pages
             # that it could not write.
             log.directory.fail(error)
@@ -173,6 +175,7 @@ class Durability:
             raise IndexesNotSaved(error.errno, error.strerror, self._folder) from error
 
     def _sync_folders(self) -> None:
+        """Sync the directory entries that have changed, and the file partition.metadata once."""
         other_folder = self.extra_folder_to_sync
         if other_folder is not None:
             self._vfs.fsync_dir(other_folder)
@@ -190,5 +193,6 @@ class Durability:
                 self.names_dirty = True
                 raise
         self._is_metadata_file_dirty = False
+        # `used_logs` is the directory's record of which logs have had records.
         if (used_logs := self._log.directory.used_logs) is not None:
             used_logs.note_synced((self._log.key.topic_id, self._log.key.partition))

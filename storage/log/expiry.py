@@ -42,7 +42,9 @@ def age_start_ms(log: Log, segment: Segment, timestamp: int | None) -> int | Non
 
 
 def _newest_record_ms(log: Log, segment: Segment) -> int | None:
+    """Return the time from which the segment's age counts, or None if it is unknown."""
     newest_ms = age_start_ms(log, segment, segment.max_timestamp)
+    # The damaged batches may be newer than `max_timestamp`, so the last write counts too.
     if segment.has_unindexed_damage and newest_ms is not None:
         return max(newest_ms, segment.modified_ms or 0)
     return newest_ms
@@ -79,6 +81,7 @@ def retention_deadline_ms(log: Log, hold: ArchiveHold) -> int:
     on the archive. The log does not report when those two change, so no deadline can be computed.
     """
     oldest, retention = log.segment_list.at(0), Retention.of(log.config, hold)
+    # A suspended hold belongs to a restored topic that an operator has not yet released.
     if log.config.is_tiered or hold.is_suspended:
         return 0
     if not oldest.size:
@@ -152,5 +155,6 @@ def delete_old_segments(
 
 
 def _remove_oldest(log: Log, count: int) -> None:
+    """Record the deletion in the manifest, and remove the oldest `count` segments."""
     record = partial(log.recorder.remove_oldest, log.segment_list.base_offsets[count])
     log.segment_list.remove_oldest(count, log.unlink_ms, record)

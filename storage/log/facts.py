@@ -26,6 +26,7 @@ class ManifestUpdater:
 
     def __init__(self, log: SharedLogState, manifest: Manifest) -> None:
         self._log: SharedLogState = weakref.proxy(log)
+        # How far the log can be trusted to be complete and correct (manifest/trust.py).
         self.trust = manifest.trust
         self.is_refilling = manifest.is_refilling
         """Whether the log is being refilled from the archive (the cluster's backup storage).
@@ -38,13 +39,13 @@ class ManifestUpdater:
 
         Also commit the manifest if recovery has changed it. Blocks.
         """
-        log, recorded = self._log, recovered.recorder.manifest.deletions
+        log, recorded_state = self._log, recovered.recorder.manifest.deletions
         deletions = Deletions(
-            recorded or DeletionState(), log.key.encode(), log.clock, self._record_deletions
+            recorded_state or DeletionState(), log.key.encode(), log.clock, self._record_deletions
         )
-        if recorded is None:
-            worst = deletions.assume_all_removed(log.log_end_offset)
-            log.recorder.try_change(partial(Manifest.changed, deletions=worst))
+        if recorded_state is None:
+            assumed_state = deletions.assume_all_removed(log.log_end_offset)
+            log.recorder.try_change(partial(Manifest.changed, deletions=assumed_state))
         elif recovered.is_changed:
             log.recorder.commit()
         return deletions
@@ -101,6 +102,7 @@ class ManifestUpdater:
                 self.record(partial(Manifest.changed, trust=LogTrust.SOUND), is_hint=True)
 
     def note_refilling(self, is_refilling: bool) -> None:
+        """Record whether the log is being refilled from the archive."""
         if is_refilling != self.is_refilling:
             self.is_refilling = is_refilling
             with contextlib.suppress(ProtocolError):  # the next append finds the log offline

@@ -92,14 +92,15 @@ def append_to_empty_log(log: FollowerLog, data: memoryview, timestamp_ms: int | 
 def _append_replicated_batches(
     log: FollowerLog, data: memoryview, batches: Sequence[CheckedBatch], timestamp_ms: int | None
 ) -> None:
-    if log.config.compacts and (gap := _last_gap_end(log.log_end_offset, batches)):
-        _record_gap(log, gap)
+    if log.config.compacts and (gap_end_offset := _last_gap_end(log.log_end_offset, batches)):
+        _record_gap(log, gap_end_offset)
     log.append_checked(
         _copy_if_slice_of_large_buffer(data), batches, timestamp_ms or log.clock.timestamp_ms()
     )
 
 
 def _record_gap(log: FollowerLog, gap_offset: int) -> None:
+    """Queue a change of the manifest which records that a gap ends at `gap_offset`."""
     edit = partial(Manifest.with_gap, gap_offset=gap_offset)
     log.writes.add(partial(log.recorder.try_change, edit, is_durable=False))
 
@@ -107,7 +108,9 @@ def _record_gap(log: FollowerLog, gap_offset: int) -> None:
 def append_runs(log: FollowerLog, data: memoryview, timestamp_ms: int) -> None:
     """Append batches that a checksum has verified, many at a time (segments/runs.py)."""
     config = log.config
-    gap = min(config.index_interval_bytes, checksums.BLOCK_BYTES)
+    # This is a spacing in bytes for the run's index entries and checksums, and not a gap in the
+    # offsets.
+    spacing_bytes = min(config.index_interval_bytes, checksums.BLOCK_BYTES)
     while data:
         first = first_header(data, log.name)
         if log.log_start_offset == log.log_end_offset:
@@ -119,7 +122,7 @@ def append_runs(log: FollowerLog, data: memoryview, timestamp_ms: int) -> None:
         size, base_offset = (0, active.next_offset) if rolls else (active.size, active.base_offset)
         expected = log.log_end_offset, log.epochs.newest_epoch
         run, producer_batches = check_batch_run(
-            data, *expected, log.name, size_max=config.segment_bytes - size, gap=gap
+            data, *expected, log.name, size_max=config.segment_bytes - size, gap=spacing_bytes
         )
         # After very large gaps, the offsets do not fit into one segment's index.
         if run.last.last_offset - base_offset > RELATIVE_OFFSET_MAX:
@@ -164,9 +167,9 @@ def append_placeholder(log: FollowerLog, end_offset: int, leader_epoch: int) -> 
     log.health.check_usable()
     offset, timestamp_ms = log.log_end_offset, log.clock.timestamp_ms()
     log.epochs.truncate_to(offset)
-    newest = log.epochs.latest()
+    newest_epoch = log.epochs.latest()
     if not 0 < end_offset - offset <= RELATIVE_OFFSET_MAX or (
-        newest is not None and leader_epoch < newest
+        newest_epoch is not None and leader_epoch < newest_epoch
     ):
         what = f"offsets {offset} to {end_offset - 1} of leader epoch {leader_epoch}"
         raise ProtocolError(ErrorCode.CORRUPT_MESSAGE, f"{log.name}: {what} do not follow")
@@ -180,6 +183,7 @@ def append_placeholder(log: FollowerLog, end_offset: int, leader_epoch: int) -> 
         segment.queued(log.writes), data, ((0, header, None),), end_offset, timestamp_ms
     )
     segment.note_damage(damage)
+    # The producer state lacks the batches of this range until it is repaired and read again.
     unreplayed = UnreplayedRange(offset, end_offset, log.producers.first_open_offset())
     log.damage.has_snapshot_producers = False
     log.damage.note_unreplayed([unreplayed], is_local=False)
@@ -203,16 +207,16 @@ def _prepare_empty_log(log: FollowerLog, header: BatchHeader) -> None:
             f"{log.name}: got offsets {header.base_offset} to {header.last_offset}, "
             f"expected {end_offset}",
         )
-    newest = log.epochs.latest()
-    is_older = newest is not None and header.leader_epoch < newest
+    newest_epoch = log.epochs.latest()
+    is_older = newest_epoch is not None and header.leader_epoch < newest_epoch
     if is_older or header.base_offset < end_offset:
         log.reset_to(min(header.base_offset, end_offset), start_stays=True)
 
 
 def _copy_if_slice_of_large_buffer(data: memoryview) -> Buffer:
-    """Return `data`, or a copy if it is a small part of a large message.
+    """Return `data`, or a copy if it is a small part of a large buffer.
 
-    Otherwise the queue would keep the whole message in memory.
+    Otherwise the write queue would keep the whole buffer in memory.
     """
     return data.tobytes() if 2 * len(data) < memoryview(data.obj).nbytes else data
 

@@ -38,6 +38,9 @@ All methods run on the event loop's thread, except these, which block and run in
 
 Errors: ProtocolError KAFKA_STORAGE_ERROR when the disk is full or far behind with its writes (then
 nothing was changed), and when the directory or this log is offline.
+
+`@no_pauses` marks a method that must finish without letting other work run on the event loop.
+`checked.is_on` enables self-checks that compare cached values with newly computed ones.
 """
 
 from __future__ import annotations
@@ -186,6 +189,7 @@ class Log(LogOffsets):
             is_replicated=is_replicated,
         )
         loaded, manifest = recovered.loaded, recovered.recorder.manifest
+        # The recorder writes the log's manifest.
         self.recorder = recovered.recorder
         super().__init__(
             # The manifest comes from the disk, so do not rely on `deleted_below <= start_offset`.
@@ -207,6 +211,7 @@ class Log(LogOffsets):
         self.epochs = loaded.epochs
         self._unconfirmed_epochs = loaded.unconfirmed_epochs
         self.producers = loaded.producers
+        # How many bytes recovery has read.
         self.scanned_bytes = loaded.scanned_bytes
         self.cut_files = recovered.cut_files
         self.replay = ReplayWork(int(self.log_end_offset > loaded.index_point))
@@ -221,6 +226,7 @@ class Log(LogOffsets):
         noted = self.checkpointer.noted
         self.snapshots.stored.drop_above(noted.recovery_point if noted else -1)
         self.rewrites = Rewrites(self, checkpoints)
+        # Tracks the tombstones and transaction markers that compaction has removed or kept.
         self.deletions = self.facts.load_deletions(recovered)
         self.damage = LogDamage(self, examining.DAMAGE_JOBS, clock, manifest)
         self.reader = LogReader(
@@ -260,9 +266,13 @@ class Log(LogOffsets):
         self.on_change(self)
 
     def note_changed(self) -> None:
+        """Notify housekeeping that this log has changed."""
         self.on_change(self)
 
     def note_folder_changed(self) -> None:
+        """Note that a file was created, renamed or removed, so that the next flush syncs the
+        folder.
+        """
         self.durability.names_dirty = True
         self.on_change(self)
 
@@ -486,7 +496,8 @@ class Log(LogOffsets):
     @no_pauses
     def append_placeholder(self, end_offset: int, leader_epoch: int) -> None:
         """Append the offsets up to `end_offset` as a damaged range, because the leader's copy is
-        damaged.
+        damaged. The placeholder is a deliberately invalid batch that reserves these offsets until a
+        repair.
         """
         following.append_placeholder(self, end_offset, leader_epoch)
 
@@ -500,6 +511,7 @@ class Log(LogOffsets):
         """
         if self.directory.writer.is_overloaded:
             raise overloaded_error(self.directory)
+        # `left` counts the bytes that may be written before the free space is measured again.
         self.directory.free_space.left -= size
         if self.directory.free_space.left < 0:
             try:
@@ -510,7 +522,11 @@ class Log(LogOffsets):
     def append_checked(
         self, data: Buffer, batches: Sequence[CheckedBatch], timestamp_ms: int
     ) -> None:
-        """Append checked batches, as a leader or as a follower."""
+        """Append checked batches, as a leader or as a follower.
+
+        `active.limits` caches the size, offset and timestamp up to which the active segment needs
+        no roll.
+        """
         active, (_, first, _), (_, last, _) = self.segment_list.active, batches[0], batches[-1]
         end_offset = last.base_offset + last.last_offset_delta + 1
         if checked.is_on and active.limits is not None:
@@ -527,6 +543,7 @@ class Log(LogOffsets):
         self.submit_append(len(data))
 
     def submit_append(self, size: int) -> None:
+        """Like `submit`, but also report the `size` appended bytes to the directory's writer."""
         if self.directory.writer.is_running:
             self.directory.writer.submit_append(self, size)
         else:
@@ -538,24 +555,24 @@ class Log(LogOffsets):
         """Write batches that may not fit into the active segment, and roll whenever a segment is
         full. This also recomputes the segment's `limits`.
         """
-        first = 0
-        while first < len(batches):
-            start, header, _ = batches[first]
+        first_index = 0
+        while first_index < len(batches):
+            start, header, _ = batches[first_index]
             active = self.roll_if_needed(header, timestamp_ms)
             end_max = start + self.config.segment_bytes - active.size
             offset_max = active.base_offset + RELATIVE_OFFSET_MAX
-            last = first
-            while last + 1 < len(batches) and _batch_fits_limits(
-                batches[last + 1], end_max, offset_max
+            last_index = first_index
+            while last_index + 1 < len(batches) and _batch_fits_limits(
+                batches[last_index + 1], end_max, offset_max
             ):
-                last += 1
-            position, header, _ = batches[last]
+                last_index += 1
+            position, header, _ = batches[last_index]
             part, file = data[start : position + header.size], active.queued(self.writes)
             self.write_checked(
-                file, part, batches[first : last + 1], header.next_offset, timestamp_ms
+                file, part, batches[first_index : last_index + 1], header.next_offset, timestamp_ms
             )
             active.limits = append_limits(active, self.config, self.key)
-            first = last + 1
+            first_index = last_index + 1
         self.on_change(self)
 
     def roll_if_needed(self, header: BatchHeader, timestamp_ms: int) -> Segment:
@@ -601,7 +618,11 @@ class Log(LogOffsets):
     def note_appended(
         self, file: QueuedFile, size: int, count: int, end_offset: int, timestamp_ms: int
     ) -> None:
-        """Raise the log end after `count` batches of `size` bytes in all."""
+        """Raise the log end after `count` batches of `size` bytes in all.
+
+        The log end is also sampled from time to time, so that the reader can recognize recently
+        appended batches.
+        """
         if (
             now_ms := self.clock.now_ms()
         ) - self.reader.latest_end.now_ms > UNCHECKED_AFTER_APPEND_MS // 2:
@@ -611,6 +632,7 @@ class Log(LogOffsets):
         self.appended[self] = file.path
         if not self.replay.work:
             self.replay.since_ms = self.clock.timestamp_ms()
+        # Add the cost of reading these batches again after a crash (replay_limit.py).
         self.replay.work += count + size // REPLAY_COST_BYTES_PER_BATCH
         self.snapshots.stored.bytes_since_snapshot += size
         if self.snapshots.stored.bytes_since_snapshot > SNAPSHOT_INTERVAL_BYTES:
@@ -619,6 +641,7 @@ class Log(LogOffsets):
     def note_transactional(
         self, header: BatchHeader, marker: Marker | None, timestamp_ms: int
     ) -> None:
+        """Apply a transactional batch or a marker to the producer state, and index an abort."""
         if (aborted := note_batch(self.producers, header, marker, timestamp_ms)) is not None:
             self.segment_list.active.transactions.append(aborted)
         if header.producer_id >= 0 and header.attributes & TRANSACTIONAL_BIT:
@@ -661,6 +684,7 @@ class Log(LogOffsets):
         writes = self.writes
         writes.run()
         writes.write_back_file = None
+        # `refusal` is the error with which a full disk has rejected a write.
         if (refusal := writes.refusal) is not None:
             self._drop_unwritten()
             writes.run()
@@ -688,6 +712,7 @@ class Log(LogOffsets):
         self.on_written(is_refused)
 
     def _drop_unwritten(self) -> None:
+        """Truncate the log to what the files contain, after a full disk has refused a write."""
         self.writes.resume()
         with contextlib.suppress(ProtocolError):  # the log is then out of use
             self._cut(self.written_end_offset)
@@ -768,7 +793,7 @@ class Log(LogOffsets):
     def _finish_writes(self) -> None:
         """Run the queued writes before a truncation.
 
-        A follower truncates only if the queue is empty.
+        A follower has none left here, because it truncates only if the queue is empty.
         """
         self.health.check_usable()
         if len(self.writes) or self.writes.refusal is not None:
@@ -872,5 +897,6 @@ def _note_changed(reference: weakref.ref[Log]) -> None:
 
 
 def _batch_fits_limits(batch: CheckedBatch, end_max: int, offset_max: int) -> bool:
+    """Whether the batch ends by byte `end_max` of its buffer and by offset `offset_max`."""
     position, header, _ = batch
     return position + header.size <= end_max and header.last_offset <= offset_max

@@ -21,6 +21,9 @@ records, the broker trusts the producer in these points, and only consumers noti
 
 If some records of a batch break a rule, the whole batch is refused. The response names these
 records (KIP-467).
+
+A `Pace` lets long work share the event loop: `pace.step` counts work and may pause for other
+requests, and `pace.in_thread` runs a call in a thread.
 """
 
 from __future__ import annotations
@@ -154,6 +157,9 @@ def _check_records(
     timestamp_ms: int,
     pace: Pace,
 ) -> memoryview:
+    """Apply the topic's rules to the decompressed records in `data`, and return the batch to
+    append.
+    """
     is_create_time = config.timestamp_type is TimestampType.CREATE_TIME
     if is_create_time and header.max_timestamp - timestamp_ms > config.timestamp_after_max_ms:
         raise _refusal_error(data, header, config, timestamp_ms, pace)
@@ -217,6 +223,7 @@ def decompressed_bytes_max(config: LogConfig) -> int:
 
 
 def _timestamp_violation(timestamp: int, config: LogConfig, now_ms: int) -> str | None:
+    """Return why the topic's limits reject `timestamp`, or None if they allow it."""
     if timestamp - now_ms > config.timestamp_after_max_ms:
         return (
             f"timestamp {timestamp} is above {now_ms + config.timestamp_after_max_ms}, which is "
@@ -273,6 +280,7 @@ def _refusal_error(
 
 
 def _compression_level(codec: Compression, config: LogConfig) -> int | None:
+    """Return the topic's level for `codec`, or None for the codec's default."""
     match codec:
         case Compression.GZIP:
             return config.compression_gzip_level if config.compression_gzip_level > 0 else None

@@ -64,8 +64,9 @@ class LogOffsets:
         self.index_point = index_point
         """The index entries below this offset are saved and synced. It may lie within a segment."""
         self.truncations = 0
-        """A counter that rises with every truncation. A flush or a copy of the log that began
-        before is then out of date.
+        """A counter that rises with every truncation.
+
+        A flush or a copy of the log is out of date if the counter has risen since it began.
         """
         self._is_truncating = False
         self._point_lock = threading.Lock()  # guards the two points and the state of truncations
@@ -99,7 +100,8 @@ class LogOffsets:
         self.deleted_below = max(self.deleted_below, deleted_below)
         self._check_order()
 
-    # Flushes. Each one passes the value that `truncations` had before it read any offset.
+    # Flushes. A flush reads the counter `truncations` before any offset, and passes that value to
+    # these methods.
 
     def is_untruncated_since(self, truncations: int) -> bool:
         """Whether no truncation is under way, and none has run since the counter had the value

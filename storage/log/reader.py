@@ -72,34 +72,41 @@ class LogReader:
     ) -> LogSlice | None:
         """Implement `Log.read` for an `offset` below the log end."""
         damage = self._damage
+        # End the slice where damage makes it unknown which records are aborted.
         if damage.aborted_unknown_offset is not None and offset < damage.aborted_unknown_offset:
             end_offset = min(end_offset, damage.aborted_unknown_offset)
-        found = self._look_up(
+        log_slice = self._look_up(
             self._segments.find_slice, offset, max_bytes, end_offset, at_least_one
         )
-        if found is not None:
+        if log_slice is not None:
+            # Do not return offsets whose last read has failed and which are not examined yet.
             for first_offset, reported_end in damage.reported:
-                if first_offset < found.end_offset and offset < reported_end:
+                if first_offset < log_slice.end_offset and offset < reported_end:
                     raise damage.error(
                         f"offsets {first_offset} to {reported_end - 1} are being examined"
                     )
             if damage.loop is None:
                 damage.remember_loop()
-            found.origin, found.epochs = damage, self._epochs.entries
-            if found.base_offset >= self.latest_end.log_end_offset:
-                found.appended_ms = self.latest_end.now_ms
-            elif found.base_offset >= self._previous_end.log_end_offset:
-                found.appended_ms = self._previous_end.now_ms
-            if not found.is_fresh:
+            log_slice.origin, log_slice.epochs = damage, self._epochs.entries
+            if log_slice.base_offset >= self.latest_end.log_end_offset:
+                log_slice.appended_ms = self.latest_end.now_ms
+            elif log_slice.base_offset >= self._previous_end.log_end_offset:
+                log_slice.appended_ms = self._previous_end.now_ms
+            # Older batches are verified before they are sent, so attach what that check needs.
+            if not log_slice.is_fresh:
                 segment = self._segments.at(offset)
-                found.first_batch = segment.first_batch
+                log_slice.first_batch = segment.first_batch
                 if not segment.damage:
-                    found.blocks = self._look_up(lambda: segment.checksums.blocks)
-        return found
+                    log_slice.blocks = self._look_up(lambda: segment.checksums.blocks)
+        return log_slice
 
     def find_timestamp(
         self, timestamp_ms: int, start_offset: int, end_offset: int
     ) -> TimestampAndOffset | None:
+        """Implement `Log.offset_for_timestamp`.
+
+        While readers still wait for a repair, the search is exact: it does not skip damaged ranges.
+        """
         self._health.check_readable()
         self._open_segments.trim()
         find = partial(self._segments.find_timestamp, is_exact=self._damage.wait_ms > 0)
@@ -135,6 +142,9 @@ class LogReader:
         return self._segments.bytes_from(found.base_offset) - found.position > bytes_max
 
     def _look_up(self, find: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+        """Call `find`, and turn damage and disk errors into the errors that the log's callers
+        expect.
+        """
         try:
             return find(*arguments)
         except KnownDamage as known:

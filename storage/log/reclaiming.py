@@ -42,6 +42,7 @@ from storage.segments.transaction_index import AbortedTransaction
 from storage.vfs import OpenMode, Vfs
 
 FREED_BYTES_MIN: Final = 64 * 1024
+"""A segment is rewritten only if that frees at least this many bytes."""
 _CHUNK_BYTES: Final = 1 << 20
 
 
@@ -76,32 +77,32 @@ def plan_rewrite(
     segment, retention = log.segments[0], Retention.of(log.config, hold)
     if segment.size <= FREED_BYTES_MIN or log.damage.replay_offset is not None:
         return None
-    by_time = min(
+    offset_by_time = min(
         _start_offset_by_time(log, segment, clock, retention.age_ms),
         high_watermark,
         hold.end_offset,
     )
-    by_size = min(
+    offset_by_size = min(
         _start_offset_by_size(log, segment, retention.size), high_watermark, hold.end_offset
     )
     start_offset, reason = log.log_start_offset, f"the log start offset is {log.log_start_offset}"
-    if by_time > start_offset:
-        start_offset, reason = by_time, retention.age_reason
-    if by_size > start_offset:
-        start_offset, reason = by_size, retention.size_reason
+    if offset_by_time > start_offset:
+        start_offset, reason = offset_by_time, retention.age_reason
+    if offset_by_size > start_offset:
+        start_offset, reason = offset_by_size, retention.size_reason
     if not segment.base_offset < start_offset < segment.next_offset:
         return None
-    position, first = locate(segment, start_offset - 1)
+    position, first_header = locate(segment, start_offset - 1)
     if not is_worth_rewriting(position, segment.size, log.directory.free_space.free + spare_bytes):
         return None
-    if segment.damage and segment.damage[-1].end_offset > first.base_offset:
+    if segment.damage and segment.damage[-1].end_offset > first_header.base_offset:
         return None
     log.damage.remember_loop()
     entries = segment.transactions.unchecked_entries()
     if not segment.transactions.is_checked:
         log.damage.rebuild_transactions(segment)
         return None
-    aborted = tuple(entry for entry in entries if entry.last_offset >= first.base_offset)
+    aborted = tuple(entry for entry in entries if entry.last_offset >= first_header.base_offset)
     return RewritePlan(segment, position, start_offset, reason, aborted)
 
 
@@ -124,10 +125,10 @@ def _start_offset_by_time(
     oldest_kept_ms = min(client_timestamp_ms(clock), expiry_ms) - retention_ms
     if not 0 <= (load_first_timestamp(segment) or 0) < oldest_kept_ms:
         return segment.base_offset
-    found = search.find_timestamp(
+    first_kept = search.find_timestamp(
         [segment], oldest_kept_ms, log.log_start_offset, segment.next_offset, is_exact=False
     )
-    return segment.base_offset if found is None else found.offset
+    return segment.base_offset if first_kept is None else first_kept.offset
 
 
 def _start_offset_by_size(log: Log, segment: Segment, retention_bytes: int | None) -> int:
@@ -169,7 +170,7 @@ def write_copy(vfs: Vfs, log: Log, rewrite: RewritePlan) -> SegmentEntry:
 
 
 async def replace_segments(log: Log, sources: Sequence[Segment], entry: SegmentEntry) -> bool:
-    """Replace the sources with the segment that was written as `*.cleaned`.
+    """Replace the segments `sources` with the segment that was written as `*.cleaned`.
 
     Returns False if the sources have changed meanwhile. Raises KAFKA_STORAGE_ERROR.
     """

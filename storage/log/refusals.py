@@ -40,11 +40,13 @@ def _is_gap_unreplayed(log: SharedLogState, header: BatchHeader) -> bool:
     last_sequence = (
         producer.last_sequence if producer.producer_epoch == header.producer_epoch else -1
     )
-    skipped = (header.base_sequence - last_sequence - 1) & 0x7FFFFFFF
-    return 0 < skipped <= sum(gap.end_offset - gap.base_offset for gap in ranges)
+    # Sequence numbers wrap around at 2**31.
+    skipped_sequences = (header.base_sequence - last_sequence - 1) & 0x7FFFFFFF
+    return 0 < skipped_sequences <= sum(gap.end_offset - gap.base_offset for gap in ranges)
 
 
 def overloaded_error(directory: LogDirectory) -> ProtocolError:
+    """Return the error for an append while the directory's disk is far behind with its writes."""
     return ProtocolError(
         ErrorCode.KAFKA_STORAGE_ERROR,
         f"the disk of {directory.path} is too slow: "

@@ -27,6 +27,7 @@ Recovery cannot know when each replayed batch arrived, so the times that it assu
 are wrong by at most this limit.
 """
 LOGS_PER_ROUND_MAX: Final = 50
+"""The most logs that are chosen for a snapshot at one time."""
 
 
 @dataclass(slots=True)
@@ -77,6 +78,7 @@ class ReplayBacklog(Generic[LogT]):
     """The logs that recovery may have to replay. Their totals are cached until the next `add`."""
 
     def __init__(self) -> None:
+        # The dictionary serves as a set; its values are not used.
         self._logs: dict[LogT, object] = {}
         self._is_stale = False
         self._work = self._oldest_ms = self._newest_ms = 0

@@ -33,8 +33,10 @@ class Rewrites:
         self._repairs = 0
         self.is_running = False
         """Whether a compaction, a repair or reclaiming.py is writing `*.cleaned` files."""
-        stored = checkpoints.clean_offset(log.key) or 0
-        self.clean_offset = min(max(stored, log.segment_list.base_offsets[0]), log.log_end_offset)
+        stored_offset = checkpoints.clean_offset(log.key) or 0
+        self.clean_offset = min(
+            max(stored_offset, log.segment_list.base_offsets[0]), log.log_end_offset
+        )
         """Compaction has processed everything below this offset."""
 
     @property
@@ -46,6 +48,9 @@ class Rewrites:
 
     @property
     def compacted(self) -> CompactionProgress:
+        """How far compaction has processed the log, and how far it has removed tombstones and
+        markers.
+        """
         return CompactionProgress(self.clean_offset, self._log.deletions.removed.end_offset)
 
     def note_clean_offset(self, offset: int) -> None:

@@ -44,6 +44,7 @@ def load_skipped_offsets(segments: Sequence[Segment], producers: ProducerState) 
 
 
 def _has_transactions(active: Segment, producers: ProducerState) -> bool:
+    """Whether the log appears to have transactions, judged by its producers or its last batch."""
     for _, producer in producers.items():
         if producer.coordinator_epoch >= 0 or producer.transaction_first_offset is not None:
             return True
@@ -56,6 +57,7 @@ def _has_transactions(active: Segment, producers: ProducerState) -> bool:
 
 
 def _note_segment(skipped: SkippedOffsets, segment: Segment, offset: int) -> None:
+    """Pass the segment's intact batches from `offset` on to `skipped`."""
     batches = segment.batches(SMALL_READ_BYTES)
     start, first = locate(segment, offset)
     for position, header in batches.walk(start, first.base_offset):

@@ -32,6 +32,7 @@ class LogSnapshots:
             self.stored.take(log.producers, log.log_end_offset, encoded)
 
     def take_periodic(self) -> None:
+        """Take a snapshot if enough was appended since the last one, and drop the old snapshots."""
         log = self._log
         is_certain = log.damage.replay_offset is None
         if is_certain and self.stored.maybe_take(log.producers, log.log_end_offset):
@@ -68,7 +69,10 @@ class LogSnapshots:
         log.damage.note_unreplayed(replayer.unreplayed)
 
     def replayer_at(self, offset: int) -> Replayer:
-        """Return a replayer with the newest producer snapshot at or below `offset`."""
+        """Return a replayer with the newest producer snapshot at or below `offset`.
+
+        A replayer applies the log's later batches to that producer state.
+        """
         log = self._log
         first, last = log.segment_list.base_offsets[0], min(offset, log.log_end_offset)
         return Replayer(*self.stored.latest(first, last), log.clock.timestamp_ms())

@@ -103,6 +103,9 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
 def must_read_records(header: BatchHeader, config: LogConfig, timestamp_ms: int) -> bool:
     """Whether `apply_rules` must read the records of a client's batch, because the header alone
     cannot show that the batch follows the topic's rules.
+
+    `config.unread_ahead_ms_max` is how far a batch's timestamp may lie ahead of the broker's time
+    without its records being read.
     """
     return header.max_timestamp - timestamp_ms > config.unread_ahead_ms_max or (
         config.codec is not None and config.codec != header.attributes & COMPRESSION_MASK

@@ -54,6 +54,8 @@ class PendingDeletions(NamedTuple):
 
 
 class DeletionState(NamedTuple):
+    """What the manifest stores about a log's tombstones and transaction markers."""
+
     removed: RemovedDeletions = RemovedDeletions()
     pending: PendingDeletions = PendingDeletions()
 
@@ -79,7 +81,11 @@ KEEP_ALL: Final = DeletionLimits(removable_below_offset=0)
 
 
 class CompactionProgress(NamedTuple):
-    """How far a replica is compacted: its clean offset, and the end of its removed deletions."""
+    """How far a replica is compacted.
+
+    Compaction has processed everything below `clean_offset`, and may have removed deletions below
+    `removed_offset`.
+    """
 
     clean_offset: int
     removed_offset: int
@@ -91,10 +97,10 @@ class CompactionProgress(NamedTuple):
         not bring back records that this replica's compaction has removed. They also must not lack a
         deletion that this replica's compaction has yet to apply.
         """
-        reached = max(self)
-        if reached > max(base_offset, source.clean_offset):
+        compacted_offset = max(self)
+        if compacted_offset > max(base_offset, source.clean_offset):
             return False
-        return min(source.removed_offset, end_offset) <= max(base_offset, reached)
+        return min(source.removed_offset, end_offset) <= max(base_offset, compacted_offset)
 
 
 class Deletions:
@@ -156,6 +162,7 @@ class Deletions:
         self.record(DeletionState(self.removed, self.pending))
 
     def _new_removal(self, end_offset: int) -> RemovedDeletions:
+        """Return a `RemovedDeletions` up to `end_offset` with a new version, which is a hash."""
         seed = b"%b %d %d" % (self._identity, self.removed.version, self._clock.timestamp_ms())
         return RemovedDeletions(
             end_offset, int.from_bytes(blake2b(seed, digest_size=7).digest(), "big")

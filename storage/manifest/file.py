@@ -54,7 +54,10 @@ class ManifestFile:
         self._is_synced = False
 
     def read(self, read: Callable[[VfsFile, int, int], bytes] = read_pages) -> Manifest | None:
-        """Return the newest valid manifest, or None if there is none. Raises NewerFormat."""
+        """Return the newest valid manifest, or None if there is none.
+
+        Raises NewerFormat. The argument `read` is the function that reads the file's bytes.
+        """
         self._slot_bytes = 0
         try:
             with contextlib.closing(self._vfs.open(self.path, OpenMode.READ)) as file:
@@ -66,14 +69,14 @@ class ManifestFile:
             if error.errno not in (errno.ENOENT, errno.EIO):
                 raise
             return None
-        half = size // 2
-        slots = [_decode_slot(data[:half]), _decode_slot(data[half:])]
+        slot_bytes = size // 2
+        slots = [_decode_slot(data[:slot_bytes]), _decode_slot(data[slot_bytes:])]
         for number in (
             (1, 0) if _generation_sort_key(slots[1]) > _generation_sort_key(slots[0]) else (0, 1)
         ):
             with contextlib.suppress(DecodeError):
                 manifest = decode(slots[number], self.path)
-                self._next_slot, self._slot_bytes = 1 - number, half
+                self._next_slot, self._slot_bytes = 1 - number, slot_bytes
                 return manifest
         return None
 
@@ -106,8 +109,8 @@ class ManifestFile:
         except OSError as error:
             if error.errno not in DISK_FULL or not 0 < self._slot_bytes < len(slot):
                 raise
-            surplus = (len(slot) - self._slot_bytes) // ENTRY_BYTES + 1
-            shorter = replace(manifest, segments=manifest.segments[:-surplus])
+            surplus_entries = (len(slot) - self._slot_bytes) // ENTRY_BYTES + 1
+            shorter = replace(manifest, segments=manifest.segments[:-surplus_entries])
             if not self._overwrite(_encode_slot(shorter), is_durable=is_durable):
                 raise
 
@@ -137,6 +140,7 @@ class ManifestFile:
         return True
 
     def _create(self, slot: bytes) -> None:
+        """Replace the file with one that has `slot` in both slots, and room for it to double."""
         slot_bytes = SLOT_BYTES_MIN
         while slot_bytes < 2 * len(slot):
             slot_bytes *= 2

@@ -101,16 +101,19 @@ class Manifest:
     because damaged batches were skipped. None if no rebuild is pending.
     """
     damaged_offsets: tuple[int, ...] = ()
-    """The base offsets of damaged ranges. A start only reads there, so a stale offset does no harm.
+    """The base offsets of damaged ranges.
+
+    Recovery only examines the log at these offsets, so a stale offset does no harm.
     """
     pending_swap: tuple[int, int] | None = None
     """(base offset, end offset) of a segment whose `*.cleaned` files are replacing others."""
     deletions: DeletionState | None = field(default_factory=DeletionState)
-    """The log's removed and pending deletions, or None if they are unknown."""
+    """The log's removed and pending tombstones and transaction markers, or None if unknown."""
     segments: tuple[SegmentEntry, ...] = ()
 
     @property
     def synced_offset(self) -> int:
+        """The end of the listed segments. Everything below this offset is synced."""
         return self.segments[-1].end_offset if self.segments else 0
 
     def changed(self, **fields: Any) -> Manifest:
@@ -139,26 +142,28 @@ class Manifest:
         )
 
     def with_start_reset(self, start_offset: int, deleted_below: int) -> Manifest:
+        """Return the manifest with a new log start, which may be lower, and count the reset."""
         deleted_below, resets = min(deleted_below, start_offset), self.resets + 1
         return self.changed(start_offset=start_offset, deleted_below=deleted_below, resets=resets)
 
     def with_gap(self, gap_offset: int) -> Manifest:
+        """Return the manifest after an append has skipped the offsets just below `gap_offset`."""
         return self.changed(gap_offset=max(self.gap_offset, gap_offset))
 
     def without_segments_below(self, offset: int) -> Manifest:
         """Return the manifest after retention has deleted the segments below `offset`."""
-        kept = tuple(entry for entry in self.segments if entry.base_offset >= offset)
-        return self.started_at(offset, offset).changed(segments=kept)
+        kept_entries = tuple(entry for entry in self.segments if entry.base_offset >= offset)
+        return self.started_at(offset, offset).changed(segments=kept_entries)
 
     def truncated(self, offset: int, content: SegmentContent | None) -> Manifest:
         """Return the manifest after a truncation to `offset`.
 
         `content` describes the rest of the cut segment.
         """
-        kept = [entry for entry in self.segments if entry.base_offset < offset]
-        if kept and kept[-1].end_offset > offset:
-            kept[-1] = kept[-1]._replace(end_offset=offset, content=content)
-        return self.with_start_lowered(offset).changed(segments=tuple(kept))
+        kept_entries = [entry for entry in self.segments if entry.base_offset < offset]
+        if kept_entries and kept_entries[-1].end_offset > offset:
+            kept_entries[-1] = kept_entries[-1]._replace(end_offset=offset, content=content)
+        return self.with_start_lowered(offset).changed(segments=tuple(kept_entries))
 
     def with_segments_swapped(self, entry: SegmentEntry) -> Manifest:
         """Return the manifest after `entry` has replaced the segments in its range.

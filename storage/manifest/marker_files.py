@@ -84,7 +84,8 @@ def decode_state(data: bytes) -> DeletionState:
 
 
 class MarkerFiles:
-    """Stores a log's facts in marker files. It implements `Store` (store.py).
+    """Stores the fields of a log's manifest in marker files. It implements `ManifestStore`
+    (store.py), which documents the methods.
 
     All methods block, and raise OSError.
     """
@@ -102,7 +103,9 @@ class MarkerFiles:
     # Importing
 
     def read(self, found: Collection[str], empty: Manifest) -> Manifest:
-        """Return `empty` with the facts from the marker files among `found`. Changes no file."""
+        """Return the manifest `empty`, filled in from the marker files among the file names
+        `found`. Changes no file.
+        """
         found = [name for name in found if is_marker(name)]
         start_offset = max(
             names.offsets_in_file_names(found, names.DELETED_START_SUFFIX), default=0
@@ -154,7 +157,10 @@ class MarkerFiles:
         return manifest
 
     def write(self, manifest: Manifest, *, is_durable: bool) -> bool:
-        """Write what has changed. Deletions, checksums and a refill are always made durable."""
+        """Write the fields that have changed.
+
+        The state of the deletions, the index checksums and `is_refilling` are always made durable.
+        """
         self._write_index_checksums(manifest)
         written = self._written
         if manifest.deletions is not None and manifest.deletions != written.deletions:
@@ -168,34 +174,38 @@ class MarkerFiles:
         try:
             self._write_hints(manifest)
         except OSError as error:
-            # A full disk must not block the queue, which frees space.
+            # A full disk must not block the log's write queue, whose later steps free space.
             if error.errno not in DISK_FULL:
                 raise
             logger.warning("%s: the disk has no room for a marker file", self._folder)
         return True
 
     def _write_hints(self, manifest: Manifest) -> None:
-        before, wanted = _hint_file_names(self._written), _hint_file_names(manifest)
-        for name in sorted(wanted - before):
+        """Create and remove the marker files for the damaged, replay and gap offsets."""
+        old_names, new_names = _hint_file_names(self._written), _hint_file_names(manifest)
+        for name in sorted(new_names - old_names):
             self._set_marker(name, True)
-        for name in sorted(before - wanted):
+        for name in sorted(old_names - new_names):
             self._set_marker(name, False)
         self._written = manifest
 
     def _write_index_checksums(self, manifest: Manifest) -> None:
-        listed = {entry.base_offset: entry.transactions for entry in manifest.segments}
-        self._sums = {base: checksum for base, checksum in self._sums.items() if base in listed}
+        """Write the `N.txnsum` files whose checksums have changed."""
+        listed_checksums = {entry.base_offset: entry.transactions for entry in manifest.segments}
+        self._sums = {
+            base: checksum for base, checksum in self._sums.items() if base in listed_checksums
+        }
         has_created = False
-        for base_offset, wanted in listed.items():
-            if wanted is not None and wanted != self._sums.get(base_offset):
+        for base_offset, new_checksum in listed_checksums.items():
+            if new_checksum is not None and new_checksum != self._sums.get(base_offset):
                 has_created |= base_offset not in self._sums
                 self._write_index_checksum(
                     base_offset,
                     b""
-                    if wanted == DAMAGED_INDEX_CHECKSUM
-                    else _INDEX_CHECKSUM_STRUCT.pack(*wanted),
+                    if new_checksum == DAMAGED_INDEX_CHECKSUM
+                    else _INDEX_CHECKSUM_STRUCT.pack(*new_checksum),
                 )
-                self._sums[base_offset] = wanted
+                self._sums[base_offset] = new_checksum
         if has_created:
             self._vfs.fsync_dir(self._folder)
 
@@ -238,14 +248,14 @@ class MarkerFiles:
         """
         if not self._starts:
             return
-        newest = self._starts[-1]
-        kept = [] if is_saved and newest <= offset else [newest]
+        newest_start = self._starts[-1]
+        kept_starts = [] if is_saved and newest_start <= offset else [newest_start]
         with contextlib.suppress(OSError):  # the next call tries again
-            for start in kept:
+            for start in kept_starts:
                 self._set_marker(names.segment_name(start) + names.DELETED_START_SUFFIX, True)
-            for start in {*self._starts} - {*kept}:
+            for start in {*self._starts} - {*kept_starts}:
                 self._unlink(names.segment_name(start) + names.DELETED_START_SUFFIX)
-            self._starts = kept
+            self._starts = kept_starts
 
     def find_damaged(self, manifest: Manifest, *, is_written: bool) -> list[str]:
         try:
@@ -307,6 +317,7 @@ class MarkerFiles:
         return end_offset
 
     def _set_marker(self, name: str, exists: bool) -> None:
+        """Create or remove the empty marker file `name`."""
         if exists:
             self._vfs.open(self._path(name), OpenMode.CREATE).close()
         else:
@@ -338,7 +349,11 @@ def is_transient(name: str) -> bool:
 
 
 def is_obsolete(name: str, imported: Manifest, saved_start_offset: int | None) -> bool:
-    """Whether a start removes a transient marker, if the checkpoints have this log start."""
+    """Whether recovery removes the transient marker `name`.
+
+    `imported` is the manifest that was read from the marker files, and `saved_start_offset` is the
+    log start in the checkpoints.
+    """
     if name == names.UNCLEAN_MARKER:
         return True
     return saved_start_offset is not None and saved_start_offset >= imported.start_offset

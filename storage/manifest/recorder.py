@@ -80,6 +80,7 @@ class ManifestRecorder:
 
     @property
     def has_manifest(self) -> bool:
+        """Whether the log uses a manifest file, and not marker files."""
         return self._store is self._file
 
     @property
@@ -100,7 +101,9 @@ class ManifestRecorder:
 
     @property
     def has_start_marker(self) -> bool:
-        """Whether `note_start_saved` has something to do."""
+        """Whether a marker file for a new log start waits until the checkpoints have saved that
+        start.
+        """
         return self._store.has_pending_start_marker
 
     @property
@@ -170,7 +173,8 @@ class ManifestRecorder:
     def note_synced(
         self, segments: Sequence[Segment], tail: SegmentEntry | None, is_current: Callable[[], bool]
     ) -> None:
-        """List the segments of a flush. Only the part `tail` of the last segment is synced.
+        """List the segments that a flush has synced in the manifest. Only the part `tail` of the
+        last segment is synced.
 
         Without `tail`, that segment keeps its entry. If the log was truncated or lost a segment
         during the flush, the manifest is left unchanged. Another flush follows such a change, and
@@ -235,6 +239,7 @@ class ManifestRecorder:
     # Writing
 
     def commit(self, *, is_durable: bool = True) -> None:
+        """Write the manifest if it has changed, or import the marker files if that is due."""
         with self._lock:
             if self._is_closed or self._store.is_staging or not self.is_dirty:
                 return
@@ -270,11 +275,14 @@ class ManifestRecorder:
     # Scrubbing
 
     def find_damaged(self) -> list[str]:
-        """Return the paths of the files that differ from the memory. `commit` writes them again."""
+        """Return the paths of the files that differ from the manifest in memory.
+
+        The next `commit` writes them again.
+        """
         with self._lock:
             damaged = self._store.find_damaged(self.manifest, is_written=not self.is_dirty)
             if damaged:
-                self.manifest = replace(self.manifest)  # another object, so it is dirty
+                self.manifest = replace(self.manifest)  # a new object makes `is_dirty` true
             return damaged
 
     def write_again(self) -> None:
