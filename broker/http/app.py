@@ -40,6 +40,7 @@ class RequestPacer:
         self._waiting: deque[asyncio.Future[None]] = deque()
 
     async def enter(self) -> None:
+        """Wait until the calling task may continue, in this turn of the loop or a later one."""
         loop = asyncio.get_running_loop()
         if self._passed < self._per_turn:
             if not self._passed:
@@ -76,13 +77,14 @@ class HttpApp:
         if connection.closed.is_set():
             return
         deadline = asyncio.timeout(self._response_seconds_max(scope["path"]))
-        has_begun = False
+        response_has_begun = False
 
         async def send_response(message: Message) -> None:
-            nonlocal has_begun
-            if not has_begun and not deadline.expired() and not connection.closed.is_set():
+            nonlocal response_has_begun
+            if not response_has_begun and not deadline.expired() and not connection.closed.is_set():
+                # The time limit applies only until the response begins.
                 deadline.reschedule(None)
-            has_begun = True
+            response_has_begun = True
             await send(message)
 
         def cancel() -> None:
@@ -102,13 +104,15 @@ class HttpApp:
         except Exception:
             logger.exception("%r failed", scope["path"])
             failure = HttpResponse(500, b"the request failed; the node's log has the cause\n")
-        if has_begun:
+        # Part of a response has been sent, so an error response cannot follow.
+        if response_has_begun:
             connection.transport.abort()
             await connection.closed.wait()
         else:
             await _to_starlette_response(failure)(scope, receive, send)
 
     def _response_seconds_max(self, path: str) -> float:
+        """Return the time limit of a response. A separate limit applies until the site is ready."""
         site = self._site
         if site is not None and not site.is_ready and site.serves(path):
             return self._limits.first_response_seconds_max
@@ -138,6 +142,7 @@ class HttpApp:
         return not connections_max or slot.slots.try_move_to_site(slot, connections_max)
 
     async def _route(self, request: Request) -> Response:
+        """Discard the request's body, and return the response of the route for its path."""
         body_bytes = 0
         async for piece in request.stream():
             body_bytes += len(piece)

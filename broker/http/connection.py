@@ -143,6 +143,7 @@ class HttpConnection(H11Protocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
+        # Abort the connection if the peer's certificate is revoked later.
         end_when_revoked(transport, self.abort)
         self.timeout_keep_alive_task = self.loop.call_later(
             self._limits.idle_seconds_max, transport.close
@@ -205,6 +206,7 @@ class HttpConnection(H11Protocol):
 
     def _update_receive_timer(self) -> None:
         """Limit the time from the first byte of a request to its last."""
+        # `their_state` is the client's state in h11. `trailing_data[0]` is the unparsed input.
         state = self.conn.their_state
         if state is h11.SEND_BODY or (state is h11.IDLE and self.conn.trailing_data[0]):
             if self._receive_timer is None and not self.closed.is_set():

@@ -81,6 +81,7 @@ class ConnectionSlots:
             self._site_slots.add(slot, owner)
 
     def _evict_one(self, slots: ItemsByOwner[ConnectionSlot], owner: str) -> bool:
+        """Close one of `slots` for a new connection of `owner`. Returns whether one was closed."""
         idle = (slot for slot in slots.items_of_largest_owner() if slot.is_idle())
         evicted = next(idle, None) or slots.displaced_by(owner)
         if evicted is None:

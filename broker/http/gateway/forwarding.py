@@ -56,15 +56,18 @@ class ForwardedRequestHandler:
             forward.principal, forward.host, forward.listener_name, frozenset(forward.groups)
         )
         frame = memoryview(bytearray(forward.frame))  # an append writes offsets into it
-        out = bytearray()
+        response_buffer = bytearray()
         try:
+            # An exchange is one request together with its reply, which may still be pending.
             exchange = dispatcher.dispatch(session, frame, 0, len(frame))
             if not exchange.has_response:
                 await self._complete(exchange)
             if exchange.reply is None:
                 raise CloseConnection("the request has no response")
-            parts = dispatcher.encode(exchange, out)
-            response = out if parts is None else await asyncio.to_thread(_join_parts, parts)
+            parts = dispatcher.encode(exchange, response_buffer)
+            response = (
+                response_buffer if parts is None else await asyncio.to_thread(_join_parts, parts)
+            )
         except (CloseConnection, DecodeError, OSError) as error:
             raise ProtocolError(ErrorCode.NETWORK_EXCEPTION, str(error)) from error
         self._check_admitted(forward.principal)  # the user may have been cut off meanwhile
@@ -80,6 +83,9 @@ class ForwardedRequestHandler:
             raise ProtocolError(ErrorCode.NETWORK_EXCEPTION, "the user is cut off")
 
     async def _complete(self, exchange: Exchange) -> None:
+        """Await the pending `exchange.reply`, a coroutine or a future, and replace it with the
+        response.
+        """
         pending: Any = exchange.reply
         if isinstance(pending, Coroutine):
             # If the caller is cancelled, the handler's task still runs to its end, but sends no

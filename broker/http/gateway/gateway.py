@@ -171,6 +171,7 @@ class Gateway:
 
         Raises QuotaExceeded if the user would have to wait too long for its quota.
         """
+        # The first two bytes of a request are its API key.
         throttle_key = (session.principal, broker_id, frame[:2])
         await self._wait_for_quota(throttle_key)
         forward = Forward(
@@ -209,6 +210,7 @@ class Gateway:
         return ConsoleSession.FromString(await self._call(broker_id, request))
 
     def _load_schemas(self) -> _Schemas:
+        """Return the schema registry's store and follower, which are created on first use."""
         if self._schemas is None:
             from broker.schemas.follower import SchemaFollower
             from broker.schemas.store import SchemaStore
@@ -236,10 +238,14 @@ class Gateway:
         return SchemasResponse.FromString(payload)
 
     async def _wait_for_quota(self, key: tuple[str, int, bytes]) -> None:
-        until = self._throttled_until.get(key)
-        if until is None:
+        """Wait until the throttle of `key` ends.
+
+        Raises QuotaExceeded if that would take too long.
+        """
+        throttle_end = self._throttled_until.get(key)
+        if throttle_end is None:
             return
-        seconds = until - time.monotonic()
+        seconds = throttle_end - time.monotonic()
         if seconds <= 0 or not self.broker.services.metadata.state.quotas:
             del self._throttled_until[key]
         elif seconds > THROTTLE_SECONDS_MAX:
@@ -277,6 +283,10 @@ class Gateway:
         return response.SerializeToString()
 
     def _require_open(self) -> tuple[Server, ForwardedRequestHandler]:
+        """Return the Kafka server and the handler of forwarded requests.
+
+        Raises NETWORK_EXCEPTION before `open` is called.
+        """
         if self._opened is None:
             raise not_serving_error()
         return self._opened

@@ -58,18 +58,23 @@ async def build_pulse(broker: Broker, dispatcher: Dispatcher) -> Pulse:
             report.bytes_out += traffic.bytes_out
         pause()
     lags: Counter[tuple[str, str]] = Counter()
-    unknown: Counter[tuple[str, str]] = Counter()
-    for pair, lag in _partition_lags(broker):
-        if pair is not None:
-            lags[pair] += lag or 0
-            unknown[pair] += lag is None
+    unknown_lag_counts: Counter[tuple[str, str]] = Counter()
+    for group_and_topic, lag in _partition_lags(broker):
+        if group_and_topic is not None:
+            lags[group_and_topic] += lag or 0
+            unknown_lag_counts[group_and_topic] += lag is None
         pause()
+    # `remote_ends` caches the offsets of partitions on other brokers. This call requests the
+    # offsets that were missing.
     broker.remote_ends.on_scrape_finished()
     report.has_more_lags = len(lags) > REPORTED_LAGS_MAX
-    for pair, lag in islice(lags.items(), REPORTED_LAGS_MAX):
-        group_id, topic_name = pair
+    for group_and_topic, lag in islice(lags.items(), REPORTED_LAGS_MAX):
+        group_id, topic_name = group_and_topic
         report.lags.add(
-            group_id=group_id, topic=topic_name, lag=lag, unknown_partitions=unknown[pair]
+            group_id=group_id,
+            topic=topic_name,
+            lag=lag,
+            unknown_partitions=unknown_lag_counts[group_and_topic],
         )
         pause()
     await _add_disks(broker, report)
@@ -86,20 +91,28 @@ def _partition_lags(broker: Broker) -> Iterator[tuple[tuple[str, str] | None, in
         if position is None:
             yield None, None
             continue
-        group_id, name, offsets = position
+        group_id, topic_name, offsets = position
         for index, offset in offsets:
-            lag = partition_lag(broker.replicas, broker.remote_ends, name, index, offset)
-            yield (group_id, name), lag
+            lag = partition_lag(broker.replicas, broker.remote_ends, topic_name, index, offset)
+            yield (group_id, topic_name), lag
     for machine in broker.share_coordinator.runtime.machines():
         for key in [*machine.states]:
-            share = machine.states.get(key)
+            share_state = machine.states.get(key)
             topic = broker.services.metadata.state.topics.get(key.topic_id)
-            if share is not None and topic is not None and share.start_offset is not None:
+            if (
+                share_state is not None
+                and topic is not None
+                and share_state.start_offset is not None
+            ):
                 bounds = bounds_of(topic.name, key.index)
-                yield (key.group_id, topic.name), None if bounds is None else share.lag(*bounds)
+                yield (
+                    (key.group_id, topic.name),
+                    None if bounds is None else share_state.lag(*bounds),
+                )
 
 
 async def _add_disks(broker: Broker, report: Pulse) -> None:
+    """Add each log directory to the report. Its sizes are -1 if they cannot be read."""
     manager = broker.replicas.log_manager
     for directory in manager.directories:
         disk = report.disks.add(

@@ -6,6 +6,8 @@ yields None where the event loop may do other work.
 
 The metrics that begin with `ottla_remote_` have the names and meanings of Kafka's (KIP-405,
 KIP-963).
+
+The *coordinator* is the broker that writes the manifest.
 """
 
 from __future__ import annotations
@@ -32,28 +34,28 @@ def archive_families(archive: Archive) -> Iterator[Family | None]:
     )
     manifest, status = archive.view.manifest, archive.status()
     topics = manifest.topics if manifest else ()
-    point = archive.view.newest_complete_point
+    restore_point = archive.view.newest_complete_point
     # While no topic is backed up, the age of the last point means nothing.
     has_backed_up_topic = any(topic.is_backed_up for topic in topics)
     yield GaugeMetricFamily(
         "ottla_archive_restore_point_timestamp_seconds",
         "The Unix time of the latest complete restore point that this broker knows.",
-        point.timestamp_ms / 1000 if point and has_backed_up_topic else None,
+        restore_point.timestamp_ms / 1000 if restore_point and has_backed_up_topic else None,
     )
     yield GaugeMetricFamily(
         "ottla_remote_copy_lag_records",
         "Offsets that the last round of uploads left to the next. Only the coordinator has it.",
         status.lag if status.is_coordinator else None,
     )
-    size = 0
+    archived_bytes = 0
     for topic in topics if status.is_coordinator else ():
         for partition in topic.partitions:
-            size += sum(extent.records_bytes for extent in partition.extents)
+            archived_bytes += sum(extent.records_bytes for extent in partition.extents)
             yield None
     yield GaugeMetricFamily(
         "ottla_remote_log_size_bytes",
         "Bytes of the batches in the latest manifest. Only the coordinator has it.",
-        size if status.is_coordinator else None,
+        archived_bytes if status.is_coordinator else None,
     )
 
 

@@ -129,24 +129,25 @@ def _healing_families(mover: Mover) -> Iterator[Family]:
 
 
 def _count_partitions(state: ClusterState) -> Generator[None, None, _PartitionCounts]:
+    """Count the partitions by condition. Yields None to pause, and returns the counts."""
     topics = [*state.topics.values()]
     counts = _PartitionCounts(topics=len(topics))
-    demoted = demoted_brokers(state)
+    demoted_ids = demoted_brokers(state)
     for topic in topics:
-        name = "topic", topic.name
+        topic_label = "topic", topic.name
         if len(counts.topic_partitions) < TOPICS_MAX:
-            counts.topic_partitions.append((label_text(name), len(topic.partitions)))
+            counts.topic_partitions.append((label_text(topic_label), len(topic.partitions)))
         for index, partition in enumerate(topic.partitions):
             counts.partitions += 1
             counts.replica_brokers.update(partition.replicas)
             counts.under_replicated += bool(lagging_replicas(partition))
             counts.without_preferred_leader += partition.leader_id != preferred_leader(
-                partition, demoted
+                partition, demoted_ids
             )
             if partition.leader_id is None:
                 counts.offline += 1
                 if counts.offline <= PARTITIONS_MAX:
-                    labels = label_text(name, ("partition", str(index)))
+                    labels = label_text(topic_label, ("partition", str(index)))
                     counts.offline_partitions.append((labels, partition))
             if counts.partitions % PARTITIONS_PER_PAUSE == 0:
                 yield None
@@ -155,14 +156,14 @@ def _count_partitions(state: ClusterState) -> Generator[None, None, _PartitionCo
 
 def _metadata_families(state: ClusterState, counts: _PartitionCounts) -> Iterator[Family]:
     """Yield the counts that every controller reports, as in Kafka. They need no quorum."""
-    fenced = sum(broker.fenced for broker in state.brokers.values())
+    fenced_count = sum(broker.fenced for broker in state.brokers.values())
     for name, subject, value in (
         (
             "ottla_controller_known_unfenced_brokers",
             "Unfenced brokers",
-            len(state.brokers) - fenced,
+            len(state.brokers) - fenced_count,
         ),
-        ("ottla_controller_known_fenced_brokers", "Fenced brokers", fenced),
+        ("ottla_controller_known_fenced_brokers", "Fenced brokers", fenced_count),
         ("ottla_controller_known_topics", "Topics", counts.topics),
         ("ottla_controller_known_partitions", "Partitions", counts.partitions),
         ("ottla_controller_known_partitions_offline", "Leaderless partitions", counts.offline),
@@ -205,9 +206,10 @@ def _offline_families(counts: _PartitionCounts) -> Iterator[Family]:
 def _cluster_families(
     state: ClusterState, counts: _PartitionCounts, epoch: int
 ) -> Iterator[Family]:
+    """Yield the metrics that only the active controller reports."""
     brokers = [*state.brokers.values()]
-    expected = {*state.brokers, *counts.replica_brokers}
-    present = {broker_id for broker_id, broker in state.brokers.items() if not broker.fenced}
+    expected_ids = {*state.brokers, *counts.replica_brokers}
+    unfenced_ids = {broker_id for broker_id, broker in state.brokers.items() if not broker.fenced}
     yield GaugeMetricFamily(
         "ottla_controller_epoch", "The Raft term in which this controller became active.", epoch
     )
@@ -229,7 +231,7 @@ def _cluster_families(
             "1 for a broker that is fenced, or that has replicas and is not registered.",
             labels=["broker"],
         ),
-        [([broker_id], int(broker_id not in present)) for broker_id in sorted(expected)],
+        [([broker_id], int(broker_id not in unfenced_ids)) for broker_id in sorted(expected_ids)],
     )
     yield GaugeMetricFamily("ottla_controller_topics", "Topics of the cluster.", counts.topics)
     yield GaugeMetricFamily(

@@ -90,29 +90,29 @@ def group_families(
     remote: RemoteOffsetCache,
     left_out: OmittedSeriesCounts,
 ) -> Iterator[Family | None]:
-    states: Counter[tuple[str, str]] = Counter()
-    members = offsets = 0
+    group_counts: Counter[tuple[str, str]] = Counter()
+    member_count = offset_count = 0
     for machine in groups.runtime.machines():
         for number, group in enumerate([*machine.groups.values()], 1):
-            states[group.kind, group.state.value] += 1
-            members += len(group.members)
+            group_counts[group.kind, group.state.value] += 1
+            member_count += len(group.members)
             if number % ENTRIES_PER_PAUSE == 0:
                 yield None
-        offsets += machine.offsets.count
-    known = [(kind.name, state) for kind in all_kinds() for state in kind.states]
+        offset_count += machine.offsets.count
+    kinds_and_states = [(kind.name, state) for kind in all_kinds() for state in kind.states]
     yield add_samples(
         GaugeMetricFamily(
             "ottla_groups",
             "Groups coordinated here, by type and state.",
             labels=["type", "state"],
         ),
-        [(key, states[key]) for key in known],
+        [(key, group_counts[key]) for key in kinds_and_states],
     )
     yield GaugeMetricFamily(
-        "ottla_group_members", "Members of the groups coordinated here.", members
+        "ottla_group_members", "Members of the groups coordinated here.", member_count
     )
     yield GaugeMetricFamily(
-        "ottla_group_offsets", "Committed offsets of the groups coordinated here.", offsets
+        "ottla_group_offsets", "Committed offsets of the groups coordinated here.", offset_count
     )
     counts = groups.runtime.counts
     yield add_samples(
@@ -142,49 +142,58 @@ def _lag_families(
     partitions of a (group, topic) pair would exceed GROUP_PARTITIONS_MAX, the pair gets no
     per-partition series at all. With only some of its partitions, a dashboard's sum would be too
     low.
+
+    `remote` caches the offsets of partitions that other brokers lead. `left_out` counts the series
+    that the caps omit.
     """
     lags: list[tuple[str, int, int]] = []
     offset_lags: list[tuple[str, int]] = []
     partition_lags: list[tuple[str, int]] = []
-    pairs = entries = partitions_left_out = 0
+    pair_count = partitions_visited = partitions_left_out = 0
     for position in group_positions(groups):
         if position is None:
             yield None
             continue
         group_id, topic, offsets = position
-        pairs += 1
-        if pairs > GROUP_TOPICS_MAX:
+        pair_count += 1
+        if pair_count > GROUP_TOPICS_MAX:
             continue
-        lag = unknown = 0
+        lag = unknown_count = 0
         offset_lag_by_index: dict[int, int | None] = {}
         for index, offset in offsets:
             known_lag = partition_lag(replicas, remote, topic, index, offset)
             lag += known_lag or 0
-            unknown += known_lag is None
+            unknown_count += known_lag is None
             if offset is not None:
+                # The bounds are (log start offset, high watermark), or None if they are unknown.
                 bounds = log_bounds(replicas, remote, topic, index)
                 # The known high watermark may be older than the commit, which would make the lag
                 # negative.
                 offset_lag_by_index[index] = None if bounds is None else max(0, bounds[1] - offset)
-            entries += 1
-            if entries % ENTRIES_PER_PAUSE == 0:
+            partitions_visited += 1
+            if partitions_visited % ENTRIES_PER_PAUSE == 0:
                 yield None
-        pair = ("group", group_id), ("topic", topic)
-        lags.append((label_text(*pair), lag, unknown))
+        pair_labels = ("group", group_id), ("topic", topic)
+        lags.append((label_text(*pair_labels), lag, unknown_count))
         if not offset_lag_by_index or (metadata := groups.topic_named(topic)) is None:
             continue
-        offset_lags.append((label_text(*pair), sum(filter(None, offset_lag_by_index.values()))))
+        offset_lags.append(
+            (label_text(*pair_labels), sum(filter(None, offset_lag_by_index.values())))
+        )
         if len(partition_lags) + len(metadata.partitions) > GROUP_PARTITIONS_MAX:
             partitions_left_out += len(metadata.partitions)
             continue
         for index in range(len(metadata.partitions)):
-            if (distance := offset_lag_by_index.get(index, LAG_WITHOUT_COMMIT)) is not None:
-                partition_lags.append((label_text(*pair, ("partition", str(index))), distance))
+            if (offset_lag := offset_lag_by_index.get(index, LAG_WITHOUT_COMMIT)) is not None:
+                partition_lags.append(
+                    (label_text(*pair_labels, ("partition", str(index))), offset_lag)
+                )
                 if len(partition_lags) % ENTRIES_PER_PAUSE == 0:
                     yield None
+    # Request the offsets that were missing from the cache, for the next scrape.
     remote.on_scrape_finished()
     left_out.note("group_partitions", partitions_left_out)
-    left_out.note("group_topics", pairs - GROUP_TOPICS_MAX)
+    left_out.note("group_topics", pair_count - GROUP_TOPICS_MAX)
     yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_group_lag_records",
@@ -198,7 +207,7 @@ def _lag_families(
             "Partitions that the lag leaves out because their leaders have not reported their ends "
             "yet.",
         ),
-        [(label, unknown) for label, _, unknown in lags],
+        [(label, unknown_count) for label, _, unknown_count in lags],
     )
     yield HighCardinalityFamily(
         GaugeMetricFamily(
@@ -221,13 +230,15 @@ def transaction_families(
     transactions: TransactionCoordinator, clock: Clock
 ) -> Iterator[Family | None]:
     states = dict.fromkeys(TransactionState, 0)
-    oldest_ms: int | None = None
+    oldest_start_ms: int | None = None
     for machine in transactions.runtime.machines():
-        for number, stored in enumerate([*machine.transactions.values()], 1):
-            states[stored.state] += 1
-            if stored.state is TransactionState.ONGOING:
-                began_ms = stored.start_timestamp_ms
-                oldest_ms = began_ms if oldest_ms is None else min(oldest_ms, began_ms)
+        for number, transaction in enumerate([*machine.transactions.values()], 1):
+            states[transaction.state] += 1
+            if transaction.state is TransactionState.ONGOING:
+                began_ms = transaction.start_timestamp_ms
+                oldest_start_ms = (
+                    began_ms if oldest_start_ms is None else min(oldest_start_ms, began_ms)
+                )
             if number % ENTRIES_PER_PAUSE == 0:
                 yield None
     del states[TransactionState.DEAD]
@@ -239,7 +250,7 @@ def transaction_families(
         ),
         [([state.shown], count) for state, count in states.items()],
     )
-    age_ms = 0 if oldest_ms is None else max(0, clock.timestamp_ms() - oldest_ms)
+    age_ms = 0 if oldest_start_ms is None else max(0, clock.timestamp_ms() - oldest_start_ms)
     yield GaugeMetricFamily(
         "ottla_transactions_oldest_open_seconds",
         "Age of the oldest open transaction. 0 if none is open.",

@@ -30,6 +30,7 @@ from broker.http.metrics.families import Family, HighCardinalityFamily, Registry
 UNITS: Final = ("seconds", "bytes", "records")
 SAMPLES_PER_PIECE: Final = 20
 LONG_LINES_PER_PIECE: Final = 50
+"""The most samples of a `HighCardinalityFamily` in one piece."""
 FAMILY_HEADER_CACHE_SIZE: Final = 1_000
 """How many heads are cached. This exceeds the number of families in both formats."""
 
@@ -64,6 +65,7 @@ def encode_in_pieces(families: Iterable[Family | None], encode: Encoder) -> Iter
             yield from _encode_long_family(family, encode)
         else:
             yield from _encode_family(family, encode)
+    # An empty registry encodes to the end marker of the page, if the format has one.
     yield encode(Registry())
 
 

@@ -33,6 +33,7 @@ def load_families(load: BrokerLoad, *, has_token: bool, is_open: bool) -> Iterat
         for client in load.clients
         if has_token or (is_open and f"User:{client.user}" == ANONYMOUS)
     }
+    # The series with empty labels covers all work that is not for a listed client.
     shares["", ""] = max(0.0, load.running + load.waiting - sum(shares.values()))
     yield add_samples(
         GaugeMetricFamily(

@@ -49,7 +49,7 @@ class MetricsPage:
         self._scrapes = 0
 
     async def respond(self, request: HttpRequest) -> HttpResponse:
-        """Serve the route. Only one page is made at a time, and other requests wait."""
+        """Serve the route. Only one page is rendered at a time, and other requests wait."""
         encode, content_type = negotiate_format(request.headers.get("accept"))
         async with self._lock:
             body = await self._render_page(encode)
@@ -57,18 +57,18 @@ class MetricsPage:
 
     async def _render_page(self, encode: Encoder) -> bytes:
         self._scrapes += 1
-        process = await asyncio.to_thread(self._process.read)
+        process_metrics = await asyncio.to_thread(self._process.read)
         chunks: list[bytes] = []
         longest_ns = 0
-        began, cpu_began = time.perf_counter_ns(), time.thread_time_ns()
-        for piece in encode_in_pieces(self._families(process), encode):
+        slice_began_ns, cpu_began_ns = time.perf_counter_ns(), time.thread_time_ns()
+        for piece in encode_in_pieces(self._families(process_metrics), encode):
             chunks.append(piece)
-            if time.perf_counter_ns() - began >= SLICE_NS:
-                longest_ns = max(longest_ns, self._record_time_slice(began, cpu_began))
+            if time.perf_counter_ns() - slice_began_ns >= SLICE_NS:
+                longest_ns = max(longest_ns, self._record_time_slice(slice_began_ns, cpu_began_ns))
                 await asyncio.sleep(0)
-                began, cpu_began = time.perf_counter_ns(), time.thread_time_ns()
+                slice_began_ns, cpu_began_ns = time.perf_counter_ns(), time.thread_time_ns()
         body = b"".join(chunks)
-        self._longest_ns = max(longest_ns, self._record_time_slice(began, cpu_began))
+        self._longest_ns = max(longest_ns, self._record_time_slice(slice_began_ns, cpu_began_ns))
         return body
 
     def _record_time_slice(self, began_ns: int, cpu_began_ns: int) -> int:

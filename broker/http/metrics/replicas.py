@@ -53,6 +53,7 @@ _TOPIC_COUNTERS = (
     ("ottla_topic_isr_shrinks", "isr_shrinks", "Times that an ISR led here lost a member."),
     ("ottla_topic_isr_expands", "isr_expands", "Times that an ISR led here gained a member."),
 )
+"""Each entry is (metric name, attribute of `TopicTraffic`, help text)."""
 _BROKER_COUNTERS = (
     ("ottla_broker_received_bytes", "bytes_in", "Record batches appended for producers."),
     ("ottla_broker_received_records", "records_in", "Records appended for producers."),
@@ -86,23 +87,24 @@ def topic_families(
     counters never decrease.
     """
     topics = state().topics
-    labelled: list[tuple[str, TopicTraffic]] = []
-    count = 0
+    labelled_traffic: list[tuple[str, TopicTraffic]] = []
+    topic_count = 0
     total = TopicTraffic()
     for number, (topic_id, traffic) in enumerate([*replicas.traffic.items()], 1):
         total.add(traffic)
         topic = topics.get(topic_id)
         if topic is not None:
-            count += 1
-            if count <= TOPICS_MAX:
-                labelled.append((label_text(("topic", topic.name)), traffic))
+            topic_count += 1
+            if topic_count <= TOPICS_MAX:
+                labelled_traffic.append((label_text(("topic", topic.name)), traffic))
         if number % ENTRIES_PER_PAUSE == 0:
             yield None
-    left_out.note("topics", count - TOPICS_MAX)
+    left_out.note("topics", topic_count - TOPICS_MAX)
     for name, attribute, help in _TOPIC_COUNTERS:
-        read = attrgetter(attribute)
+        read_counter = attrgetter(attribute)
         yield HighCardinalityFamily(
-            CounterMetricFamily(name, help), ((label, read(traffic)) for label, traffic in labelled)
+            CounterMetricFamily(name, help),
+            ((label, read_counter(traffic)) for label, traffic in labelled_traffic),
         )
     for name, attribute, help in _BROKER_COUNTERS:
         yield CounterMetricFamily(name, help, getattr(total, attribute))
@@ -115,7 +117,7 @@ def replica_families(
     partitions = replicas.partitions
     roles: list[Role] = []
     under_replicated = below_replication_factor = under_min_isr = 0
-    lags: dict[int, int] = {}
+    largest_lag_by_follower: dict[int, int] = {}
     labelled: list[tuple[str, Partition, Log]] = []
     largest_lags: list[tuple[str, int]] = []
     for number, partition in enumerate(partitions, 1):
@@ -133,9 +135,12 @@ def replica_families(
             for follower_id, follower in machine.followers.items():
                 lag = _lag(log, follower.log_end_offset)
                 largest_lag = max(largest_lag, lag)
+                # A replica that a reassignment is still copying does not count as lagging.
                 if follower_id in partition.adding_replicas and follower_id not in partition.isr:
                     lag = 0
-                lags[follower_id] = max(lags.get(follower_id, 0), lag)
+                largest_lag_by_follower[follower_id] = max(
+                    largest_lag_by_follower.get(follower_id, 0), lag
+                )
             if label:
                 largest_lags.append((label, largest_lag))
         if number % ENTRIES_PER_PAUSE == 0:
@@ -182,7 +187,7 @@ def replica_families(
             "lags most. The copy of a replica that a move is adding does not count.",
             labels=["follower"],
         ),
-        [([follower], lag) for follower, lag in lags.items()],
+        [([follower], lag) for follower, lag in largest_lag_by_follower.items()],
     )
     left_out.note("partitions", len(partitions) - PARTITIONS_MAX)
     yield from _log_families(labelled)
@@ -221,27 +226,27 @@ def _log_families(labelled: list[tuple[str, Partition, Log]]) -> Iterator[Family
 
 
 def _isr_families(labelled: list[tuple[str, Partition, Log]]) -> Iterator[Family]:
-    led = [
+    led_partitions = [
         (label, partition)
         for label, partition, _ in labelled
         if partition.machine.role is Role.LEADER
     ]
     yield HighCardinalityFamily(
         GaugeMetricFamily("ottla_partition_replicas", "Replicas of a partition led here."),
-        ((label, len(partition.machine.replicas)) for label, partition in led),
+        ((label, len(partition.machine.replicas)) for label, partition in led_partitions),
     )
     yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_partition_replication_factor",
             "Replicas of a partition led here, other than those that a move is adding.",
         ),
-        ((label, _replication_factor(partition)) for label, partition in led),
+        ((label, _replication_factor(partition)) for label, partition in led_partitions),
     )
     yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_partition_in_sync_replicas", "In-sync replicas of a partition led here."
         ),
-        ((label, len(partition.isr)) for label, partition in led),
+        ((label, len(partition.isr)) for label, partition in led_partitions),
     )
     yield HighCardinalityFamily(
         GaugeMetricFamily(
@@ -249,7 +254,7 @@ def _isr_families(labelled: list[tuple[str, Partition, Log]]) -> Iterator[Family
             "1 if a partition led here has a replica out of sync, other than one that a move is "
             "adding.",
         ),
-        ((label, int(bool(lagging_replicas(partition)))) for label, partition in led),
+        ((label, int(bool(lagging_replicas(partition)))) for label, partition in led_partitions),
     )
 
 
@@ -258,6 +263,9 @@ def _replication_factor(partition: Partition) -> int:
 
 
 def _start_offset(partition: Partition, log: Log) -> int:
+    """Return the first offset that consumers can read, or the local log's if the replica is
+    offline.
+    """
     is_offline = partition.machine.role is Role.OFFLINE
     return log.log_start_offset if is_offline else partition.consumer_view.start_offset
 
@@ -309,9 +317,11 @@ def open_transaction_families(replicas: ReplicaManager, clock: Clock) -> Iterato
     for number, partition in enumerate(replicas.partitions, 1):
         log = partition.log  # only the source cluster can end a mirrored transaction
         if partition.machine.role is Role.LEADER and log is not None and not log.config.is_mirrored:
-            seen_ms = log.producers.first_open_seen_ms()
-            if seen_ms is not None and (silent_since_ms is None or seen_ms < silent_since_ms):
-                silent_since_ms = seen_ms
+            last_write_ms = log.producers.first_open_seen_ms()
+            if last_write_ms is not None and (
+                silent_since_ms is None or last_write_ms < silent_since_ms
+            ):
+                silent_since_ms = last_write_ms
         if number % ENTRIES_PER_PAUSE == 0:
             yield None
     silent_ms = 0 if silent_since_ms is None else clock.timestamp_ms() - silent_since_ms

@@ -128,6 +128,8 @@ class MetricsRoute:
         self._disks.append(headroom)
 
     def add_load(self, report: Callable[[], BrokerLoad], *, is_open: bool) -> None:
+        """Add the broker's CPU load. `is_open` is whether the cluster has no access control."""
+
         def collect() -> Iterable[Family | None]:
             from broker.http.metrics.load import load_families
 
