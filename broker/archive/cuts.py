@@ -18,6 +18,8 @@ A mirror link copies each partition's markers independently, so a cut can divide
 transaction.
 
 `Work` runs a long function in slices, so that the function does not block the event loop.
+
+`paced` wraps an iterable, so that a slice can end between its items.
 """
 
 from __future__ import annotations
@@ -139,6 +141,7 @@ class CutReader:
             leaders = {partition.leader_id for partition in transactions.partitions}
             coordinator_ids = {leader_id for leader_id in leaders if leader_id is not None}
         release = pb.Request(release=pb.Release(token=token))
+        # Hold the commits. The release must report the same leader epochs as the hold.
         held_epochs = await self._call_coordinators(
             cut, coordinator_ids, pb.Request(hold=pb.Hold(token=token))
         )
@@ -176,10 +179,12 @@ class CutReader:
         return epochs
 
     async def _read_offsets(self, cut: Cut, leader_id: int, request: pb.Request) -> None:
+        """Add one leader's offsets to the cut. Adds nothing if the call fails."""
         try:
             offsets = pb.Offsets.FromString(await self._call(leader_id, request, CALL_MS_MAX))
         except ProtocolError:
             return
+        # The response has one row for each partition, in the order of the request.
         rows = enumerate(
             zip(offsets.log_start_offsets, offsets.high_watermarks, offsets.sizes, strict=True)
         )
@@ -209,25 +214,27 @@ class CutReader:
 
     def _check(self, cut: Cut, held_epochs: dict[int, int]) -> str | None:
         """Return why the cut is not a restore point, or None if it is one."""
-        needed = [topic for topic in self._topics() if self._is_backed_up(topic)]
-        lacking = [
+        backed_up_topics = [topic for topic in self._topics() if self._is_backed_up(topic)]
+        unreported_partitions = [
             f"{topic.name}-{partition.index}"
-            for topic in needed
+            for topic in backed_up_topics
             for partition in paced(topic.partitions)
             if (position := cut.positions.get((topic.topic_id, partition.index))) is None
             or position.leader_epoch != partition.leader_epoch
         ]
-        if lacking:
-            return f"no leader reports the end of {named('partition', lacking)}"
+        if unreported_partitions:
+            return f"no leader reports the end of {named('partition', unreported_partitions)}"
         transactions = self._state().topic_named(TRANSACTION_TOPIC)
-        if cut.obstacle is None and needed and transactions is not None:
-            unheld = [
+        if cut.obstacle is None and backed_up_topics and transactions is not None:
+            unheld_partitions = [
                 f"{TRANSACTION_TOPIC}-{partition.index}"
                 for partition in transactions.partitions
                 if held_epochs.get(partition.index) != partition.leader_epoch
             ]
-            if unheld:
-                return f"no coordinator holds the commits of {named('partition', unheld)}"
+            if unheld_partitions:
+                return (
+                    f"no coordinator holds the commits of {named('partition', unheld_partitions)}"
+                )
         return cut.obstacle
 
 

@@ -17,6 +17,9 @@ has committed. Otherwise one of these errors is raised:
 A *member* object registers a history in the archive. A *pin* is an object by which one cluster
 stops another from deleting a manifest and its objects. In a *take-over*, a cluster that may not
 continue its history begins a new history in the same archive.
+
+A manifest's *generation* is its sequence number. To *retire* a history is to delete the restore
+points of a cluster that is gone.
 """
 
 from __future__ import annotations
@@ -73,6 +76,7 @@ class MembershipError(ArchiveError):
     """The cluster must not write to the archive until an operator decides."""
 
     steps: ClassVar[tuple[Step, ...]] = ()
+    """The remedy that is shown to the operator."""
 
     @property
     def remedy(self) -> str:
@@ -129,6 +133,12 @@ class OlderArchive(MembershipError, DamagedObject):
 
 
 class PinInfo(NamedTuple):
+    """A pin in the archive.
+
+    `owner_id` is the history whose manifest is pinned, and `name` begins with the id of the history
+    that wrote the pin.
+    """
+
     key: str
     owner_id: str
     name: str
@@ -142,6 +152,7 @@ class PinInfo(NamedTuple):
 
 
 def history_id(state: ClusterState) -> str:
+    """Return the id of the history that this cluster writes."""
     head = state.archive_head
     return state.cluster_id if head is None else layout.cluster_id_of_key(head.manifest_key)
 
@@ -181,7 +192,11 @@ async def check_owner(store: Store, cluster_id: str, head: ArchiveHead | None) -
             )
         return False
     highest = await newest_head_generation(store, own_id)
-    expected, found = head.manifest_key, await _read_published_key(store, own_id, highest)
+    expected_key, published_key = (
+        head.manifest_key,
+        await _read_published_key(store, own_id, highest),
+    )
+    # The committed manifest is not published yet, or the archive is an older copy.
     if highest < head.generation:
         try:
             manifest = await read_message(store, Manifest, head.manifest_key)
@@ -190,13 +205,15 @@ async def check_owner(store: Store, cluster_id: str, head: ArchiveHead | None) -
                 raise
             cause = f"is missing: the archive is an older copy, which ends at manifest {highest}"
             raise OlderArchive(head.manifest_key, cause) from None
-        expected = manifest.previous_key if highest == head.generation - 1 else ""
-    if highest > head.generation or (expected and found and found != expected):
+        expected_key = manifest.previous_key if highest == head.generation - 1 else ""
+    if highest > head.generation or (
+        expected_key and published_key and published_key != expected_key
+    ):
         raise DivergedHistory(
             f"the archive {store.url} has manifest {highest} of cluster {own_id}, which this "
             "cluster has not committed: it was rolled back, or a copy of its disks has run"
         )
-    return found == head.manifest_key
+    return published_key == head.manifest_key
 
 
 async def _read_published_key(store: Store, owner_id: str, generation: int) -> str | None:
@@ -228,6 +245,7 @@ async def is_history_id_used(store: Store, cluster_id: str) -> bool:
 
 
 async def _retired_by(store: Store, cluster_id: str) -> str | None:
+    """Return the id of the history that has retired `cluster_id`, or None."""
     for member in await cluster_ids(store):
         _, latest = await latest_manifest(store, member) or ("", Manifest())
         if cluster_id in latest.retired_cluster_ids:

@@ -13,6 +13,9 @@ that DeleteRecords has stored in the metadata. Each replica uses its broker's co
 (the *view*). If that copy is old or missing, the replica keeps more local records than necessary,
 and rejects reads of tiered records with a retriable error. It never concludes from an old copy that
 records are gone.
+
+An *extent* is a range of one partition's batches inside an object of the archive. A look-up that
+must wait for the archive raises `NotDownloaded`, and its caller repeats the look-up later.
 """
 
 from __future__ import annotations
@@ -61,6 +64,7 @@ class RemoteTier:
         self.metadata = metadata
         self.reader = ArchiveReader(view.store, clock, cache_bytes)
         self._comparisons = comparisons
+        # Callbacks that `wake` calls after the next manifest.
         self._waiters: Waiters = {}
         view.subscribe(lambda: wake(self._waiters))
 
@@ -69,13 +73,14 @@ class RemoteTier:
         state, config = self.metadata.state, log.config
         if finalized_level(state) < Level.ARCHIVE:
             return NO_ARCHIVE_HOLD
+        # Retention is suspended in a restored topic until an operator releases the topic.
         is_suspended = log.topic_id in state.restores
         if not (config.is_tiered or wants_backup(state, log.topic, config)):
             return ArchiveHold(is_suspended=is_suspended)
         # An outdated manifest cannot show that records are archived, because a later manifest may
         # have dropped the topic.
-        is_sure = self.view.is_current and self.view.is_owned
-        archived = self.archived(log, config.is_tiered) if is_sure else None
+        is_view_reliable = self.view.is_current and self.view.is_owned
+        archived = self.archived(log, config.is_tiered) if is_view_reliable else None
         if archived is None:
             return ArchiveHold(0, is_suspended)
         end_offset = (
@@ -86,13 +91,19 @@ class RemoteTier:
             # could begin inside the transaction, and the replica would not know where the
             # transaction began. A restore may also abort the transaction, and then needs the values
             # that compaction would have replaced.
-            opened = (transaction.first_offset for transaction in archived.open_transactions)
-            end_offset = min([end_offset, *opened])
+            open_first_offsets = (
+                transaction.first_offset for transaction in archived.open_transactions
+            )
+            end_offset = min([end_offset, *open_first_offsets])
         if not config.is_tiered:
             return ArchiveHold(end_offset, is_suspended)
         return ArchiveHold(end_offset, is_suspended, self.open(log).log_start_offset)
 
     def _matches_archive(self, archived: Archived, log: Log) -> bool:
+        """Return whether a comparison has found the same records in the log and the archive.
+
+        Also returns True if comparisons are off or nothing is archived.
+        """
         if self._comparisons is None or not archived.extents:
             return True
         info = self.metadata.state.partition(log.topic_id, log.partition)
@@ -179,6 +190,7 @@ class TieredLog:
         """
 
     def check_start_offset_known(self) -> None:
+        """Raise NotDownloaded if the start offset cannot be known without a newer manifest."""
         if not self._is_start_offset_known:
             raise self._tier.manifest_needed_error(self._log)
 
@@ -227,9 +239,9 @@ class TieredLog:
                 f"{log.topic}-{log.partition} starts at {self.log_start_offset}, above {offset}",
             )
         if offset < log.log_start_offset:
-            found = self._archived_records(offset + 1).read(offset, max_bytes)
-            if found is not None:
-                return found if at_least_one or found.size <= max_bytes else None
+            archived_slice = self._archived_records(offset + 1).read(offset, max_bytes)
+            if archived_slice is not None:
+                return archived_slice if at_least_one or archived_slice.size <= max_bytes else None
             self._archived_records(log.log_start_offset)  # raises if the manifest is too old
             offset = log.log_start_offset
         return log.read(offset, max_bytes, end_offset=end_offset, at_least_one=at_least_one)
@@ -267,32 +279,38 @@ class TieredLog:
         case. Other replicas raise NotDownloaded.
         """
         tier, log, archived = self._tier, self._log, self._archived
-        for opened in archived.open_transactions if archived else ():
-            if archived and opened.first_offset < end_offset:
-                is_seeded = log.topic_id in tier.metadata.state.restores
-                is_sure = self._is_leader and tier.view.is_current
-                if not (is_seeded and is_sure and archived.end_offset == log.log_start_offset):
+        for transaction in archived.open_transactions if archived else ():
+            if archived and transaction.first_offset < end_offset:
+                is_restored = log.topic_id in tier.metadata.state.restores
+                is_current_leader = self._is_leader and tier.view.is_current
+                if not (
+                    is_restored
+                    and is_current_leader
+                    and archived.end_offset == log.log_start_offset
+                ):
                     raise tier.manifest_needed_error(log)
-                first_offset = opened.first_offset
+                first_offset = transaction.first_offset
                 yield AbortedTransaction(
-                    opened.producer_id, first_offset, archived.end_offset, first_offset
+                    transaction.producer_id, first_offset, archived.end_offset, first_offset
                 )
 
     def offset_for_timestamp(self, timestamp_ms: int, end_offset: int) -> TimestampAndOffset | None:
         log = self._log
         if self.log_start_offset < log.log_start_offset:
-            found = self._archived_records(log.log_start_offset).find_timestamp(timestamp_ms)
-            if found is not None:
-                _, offset, _ = found
-                return found if offset < end_offset else None
+            archived_match = self._archived_records(log.log_start_offset).find_timestamp(
+                timestamp_ms
+            )
+            if archived_match is not None:
+                _, offset, _ = archived_match
+                return archived_match if offset < end_offset else None
         return log.offset_for_timestamp(timestamp_ms, end_offset, self.log_start_offset)
 
     def max_timestamp_offset(self, end_offset: int) -> TimestampAndOffset | None:
         log = self._log
-        found = log.max_timestamp_offset(end_offset)
+        local_match = log.max_timestamp_offset(end_offset)
         if self.log_start_offset >= log.log_start_offset:
-            return found
-        return self._archived_records(log.log_start_offset).find_max_timestamp(found)
+            return local_match
+        return self._archived_records(log.log_start_offset).find_max_timestamp(local_match)
 
     def _archived_records(self, end_offset: int) -> ArchivedRecords:
         """Return the records that only the archive has.
@@ -314,9 +332,9 @@ def _matching_end_offset(archived: Archived, log: Log) -> int:
     """
     end_offset = archived.end_offset
     for entry in reversed(archived.epochs):
-        found = log.epochs.end_offset_for(entry.leader_epoch, log.log_end_offset)
-        if found is not None:
-            leader_epoch, epoch_end_offset = found
+        epoch_and_end = log.epochs.end_offset_for(entry.leader_epoch, log.log_end_offset)
+        if epoch_and_end is not None:
+            leader_epoch, epoch_end_offset = epoch_and_end
             if leader_epoch == entry.leader_epoch:
                 return min(end_offset, epoch_end_offset)
         end_offset = entry.start_offset

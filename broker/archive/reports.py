@@ -47,8 +47,8 @@ def describe_points(cluster_id: str, points: Iterable[pb.RestorePoint]) -> list[
 async def all_points(store: Store, cluster_id: str | None) -> list[RestorePoint]:
     """Return the points of one cluster, or of all if `cluster_id` is None. Raises ArchiveError."""
     points: list[RestorePoint] = []
-    for owner_id, found in await list_points(store, cluster_id):
-        points += await Work(partial(describe_points, owner_id, found))
+    for owner_id, stored_points in await list_points(store, cluster_id):
+        points += await Work(partial(describe_points, owner_id, stored_points))
     return points
 
 
@@ -65,6 +65,8 @@ async def pin_notes(archive: Archive) -> list[str]:
         return ["The store does not list the pins."]
     notes = []
     for pin in pins:
+        # `owner_id` is the cluster whose objects are pinned. `reader(ids)` returns which of `ids`
+        # wrote the pin, if any.
         if pin.owner_id not in own_ids and pin.reader(own_ids):
             notes.append(f"This cluster reads objects of cluster {pin.owner_id}, and pins them.")
         elif pin.owner_id not in own_ids or pin.reader(own_ids):
@@ -88,6 +90,8 @@ async def pin_notes(archive: Archive) -> list[str]:
 
 
 def _deletion_notes(manifest: pb.Manifest) -> Iterator[str]:
+    """Yield notes on a partial newest point, and on deletions that wait for their delay."""
+
     def time_until(due_ms: int) -> str:
         return time_text(max(due_ms - manifest.expiry_timestamp_ms, 0) / 1000)
 
@@ -116,6 +120,7 @@ def status_of(
     """
     manifest, status = archive.view.manifest or pb.Manifest(), archive.status()
     cluster_id, deletions = manifest.cluster_id or cluster_id, manifest.deletions
+    # A point with `lacks` is partial: some of its partitions are incomplete.
     complete = [point for point in manifest.points if not point.lacks]
     oldest_and_latest = describe_points(cluster_id, [*complete[:1], *complete[-1:]])
     topics = [topic for topic in paced(manifest.topics) if topic.name not in INTERNAL_TOPICS]

@@ -5,6 +5,9 @@ The *archive* is the folder or bucket that stores a cluster's backups and tiered
 coordinator* is the one broker that writes the manifests. For each manifest it takes a *cut*, the
 offsets of all partitions at one consistent moment. A *restore point* is a manifest from which the
 cluster can be restored.
+
+`view` is this broker's copy of the committed manifest. In a *refill*, a leader copies records that
+it lacks from the archive.
 """
 
 from __future__ import annotations
@@ -184,6 +187,7 @@ class Archive:
             self.remote.close()
 
     async def serve(self, request: bytes) -> bytes:
+        """Serve another broker's encoded request, and return the encoded response."""
         message = pb.Request.FromString(request)
         if message.HasField("restoring"):
             return await self.restorer.serve(message.restoring)
@@ -223,18 +227,19 @@ class Archive:
         return Status(True, coordinator.lag, str(error) if error else coordinator.obstacle)
 
     def problems(self) -> Iterator[Problem]:
+        """Yield the archive's current problems, each with the steps that resolve it."""
         yield from self.remote.problems()
         yield from self.restorer.problems()
         yield from self._refills.problems()
         coordinator = self.coordinator
         own_error = coordinator.error if coordinator.has_role else None
         error = self.view.refusal or own_error or self.view.error
-        missing = coordinator.sweeper.missing if coordinator.has_role else []
+        missing_keys = coordinator.sweeper.missing if coordinator.has_role else []
         since_ms = coordinator.failing_since_ms
-        patience_ms = max(self.settings.lag_ms_max // 2, REPORTED_OUTAGE_MS_MIN)
+        tolerated_outage_ms = max(self.settings.lag_ms_max // 2, REPORTED_OUTAGE_MS_MIN)
         now_ms = self._clock.now_ms()
-        is_late = now_ms - coordinator.succeeded_ms > self.settings.lag_ms_max + patience_ms
-        is_late |= since_ms is not None and now_ms - since_ms > patience_ms
+        is_late = now_ms - coordinator.succeeded_ms > self.settings.lag_ms_max + tolerated_outage_ms
+        is_late |= since_ms is not None and now_ms - since_ms > tolerated_outage_ms
         if isinstance(error, ForeignArchive):
             yield Problem.with_steps(
                 ProblemKind.ARCHIVE_FOREIGN,
@@ -247,8 +252,8 @@ class Archive:
             )
         elif isinstance(error, OlderArchive):
             yield Problem.with_steps(ProblemKind.ARCHIVE_DAMAGED, str(error), *error.steps)
-        elif isinstance(error, DamagedObject) or missing:
-            lacks = f"the archive lacks {named('object', missing)}, or they are damaged"
+        elif isinstance(error, DamagedObject) or missing_keys:
+            lacks = f"the archive lacks {named('object', missing_keys)}, or they are damaged"
             yield Problem.with_steps(
                 ProblemKind.ARCHIVE_DAMAGED,
                 str(error) if isinstance(error, DamagedObject) else lacks,
@@ -301,6 +306,7 @@ class Archive:
             await self.store.get(layout.member_key(history_id(self._metadata.state)))
 
     async def _call(self, broker_id: int, request: pb.Request, timeout_ms: int) -> bytes:
+        """Send a request to a broker, which may be this one. Raises ProtocolError."""
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 if broker_id == self._node_id:
@@ -311,6 +317,8 @@ class Archive:
 
 
 class _CountedStore:
+    """A `Store` that counts its requests, errors and bytes."""
+
     def __init__(self, store: Store, counts: StoreRequestCounts) -> None:
         self._store = store
         self._counts = counts

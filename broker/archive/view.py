@@ -66,10 +66,12 @@ class ArchiveView:
 
     @property
     def is_current(self) -> bool:
+        """Whether the copy is the manifest that this broker's metadata lists as committed."""
         return self.key == self._committed_key()
 
     @property
     def newest_complete_point(self) -> RestorePoint | None:
+        """The newest restore point in which no partition is incomplete, or None."""
         points = () if self.manifest is None else reversed(self.manifest.points)
         return next((point for point in points if not point.lacks), None)
 
@@ -81,6 +83,7 @@ class ArchiveView:
         self._listeners.append(listener)
 
     def note_metadata(self) -> None:
+        """Wake `run` if the metadata lists another manifest than the copy."""
         if not self.is_current:
             self._changed.set()
 
@@ -95,6 +98,7 @@ class ArchiveView:
                 listener()
 
     def refuse(self, error: ArchiveError) -> None:
+        """Record that this cluster may not write to the archive, and why."""
         self.is_owned, self.refusal, self._refused_key = False, error, self._committed_key()
 
     async def watch(self, check_owner: Callable[[], Awaitable[object]], interval_ms: int) -> None:

@@ -98,6 +98,7 @@ def aws_settings(variables: Variables) -> dict[str, str]:
     section = name if name == "default" else f"profile {name}"
     named_file = variables.get("AWS_SHARED_CREDENTIALS_FILE")
     is_named = named_file or first_value(variables, "AWS_PROFILE", "AWS_DEFAULT_PROFILE")
+    # Whether the keys are to come from a profile.
     is_needed = not has_keys and bool(is_named or not first_value(variables, *_AWS_POD_VARIABLES))
     profile = {
         **_read_profile_section(
@@ -151,6 +152,10 @@ def _profile_keys(name: str, profile: Variables) -> dict[str, str]:
 
 
 def _aws_identity_settings(variables: Variables) -> dict[str, str]:
+    """Return the settings for the identity of the pod, the container or the machine.
+
+    An empty result leaves the choice to obstore.
+    """
     _refuse_empty(variables, *_AWS_KEY_VARIABLES)
     _refuse_unsupported(variables, "AWS_ACCESS_KEY", "AWS_SECRET_KEY", remedy=_AWS_KEYS_REMEDY)
     if first_value(variables, *_AWS_POD_VARIABLES):
@@ -217,6 +222,7 @@ def _parse_connection_string(variables: Variables) -> dict[str, str]:
 
 
 def _azure_credential_type(variables: Variables) -> str:
+    """Return obstore's `credential_type` for the case that no secret is set."""
     if any(
         key != "accountname" and "endpoint" not in key
         for key in _parse_connection_string(variables)

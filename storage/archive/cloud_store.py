@@ -116,7 +116,7 @@ class CloudStore:
     therefore never passed on: a message has only the status, the error code and fixed words.
     """
 
-    object_bytes_max = 64 * 1024 * 1024  # each request costs money
+    object_bytes_max = 64 * 1024 * 1024  # large, because each request costs money
 
     def __init__(self, bucket: Bucket) -> None:
         self.url = f"{bucket.scheme}://{bucket.name}/{bucket.prefix}".removesuffix("/")
@@ -268,6 +268,10 @@ class CloudStore:
     async def _request(
         self, action: str, size: int = 0, *, is_basic: bool = False
     ) -> AsyncIterator[Client]:
+        """Yield a client for one request that transfers `size` bytes, under a time limit.
+
+        Turns failures into a `_RequestError` that quotes no secret.
+        """
         is_basic = is_basic and self._bucket.scheme == "s3"  # the other clouds need one client
         status = code = None
         seconds = CALL_SECONDS_MAX + size / BYTES_PER_SECOND_MIN
@@ -301,13 +305,13 @@ async def _join_parts(parts: Sequence[Buffer]) -> bytes:
 
 
 def _http_status(error: BaseException) -> str | None:
-    found = _STATUS_PATTERN.search(str(error))
-    return found and found["status"]
+    regex_match = _STATUS_PATTERN.search(str(error))
+    return regex_match and regex_match["status"]
 
 
 def _error_code(error: BaseException) -> str | None:
-    found = _ERROR_CODE_PATTERN.search(str(error))
-    return found and found["code"]
+    regex_match = _ERROR_CODE_PATTERN.search(str(error))
+    return regex_match and regex_match["code"]
 
 
 def _is_missing(error: BaseException) -> bool:

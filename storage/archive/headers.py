@@ -29,7 +29,9 @@ _OFFSET_FIELDS: Final = Struct(">qi4xb6xi30xi")
 
 
 class BatchRun(NamedTuple):
-    """A *run*: consecutive batches without a gap between their offsets. Both ends are exclusive."""
+    """A *run*: consecutive batches without a gap between their offsets. `end_position` and
+    `end_offset` are exclusive.
+    """
 
     position: int
     end_position: int

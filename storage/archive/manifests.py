@@ -27,6 +27,7 @@ from storage.generated.archive_pb2 import Extent, Head, Location, Manifest, Page
 M = TypeVar("M", bound=Message)
 
 _INLINE_BYTES_MAX: Final = 64 * 1024
+"""A larger message is encoded or decoded in a thread, so that it does not block the event loop."""
 _UNPUBLISHED_GENERATIONS_MAX: Final = 2
 """How many generations the newest manifest may be ahead of the newest head in an intact archive.
 
@@ -143,5 +144,7 @@ async def latest_manifest(
 
 
 async def _list_newest_first(store: Store, prefix: str) -> list[_ListedKey]:
-    found = [_ListedKey(layout.generation_of(key) or 0, key) async for key, _ in store.list(prefix)]
-    return sorted((listed for listed in found if listed.generation), reverse=True)
+    listed_keys = [
+        _ListedKey(layout.generation_of(key) or 0, key) async for key, _ in store.list(prefix)
+    ]
+    return sorted((listed for listed in listed_keys if listed.generation), reverse=True)

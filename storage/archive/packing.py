@@ -61,6 +61,7 @@ class ExtentScanner:
     ) -> None:
         self.partition = Partition(start_offset=offset, end_offset=offset)
         self._known_offset = known_offset
+        # The producer epoch and the first offset of each open transaction, by producer id.
         self._open = {
             transaction.producer_id: (transaction.producer_epoch, transaction.first_offset)
             for transaction in open_transactions
@@ -267,22 +268,31 @@ class Packer:
         return memoryview(self._buffer)[self.size : self.size + size]
 
     def add_reserved(self, size: int, crc: int) -> Location:
+        """Add the bytes that were written into the memory from `reserve`, and return their
+        location.
+        """
         self._key = self._key or self._new_key()
         position, self.size = self.size, self.size + size
         return Location(key=self._key, position=position, size=size, crc32c=crc)
 
     async def end_object(self) -> None:
+        """Begin to store the current object in the background.
+
+        The next bytes begin a new object.
+        """
         if self._key and self._buffer is not None:
             await self._wait_for_upload()
             self._upload_task = asyncio.create_task(self._put(self._key, self._buffer, self.size))
         self._key, self._buffer, self.size = "", None, 0
 
     async def finish(self) -> None:
+        """Store the last object, and wait until all objects are stored."""
         await self.end_object()
         await self._wait_for_upload()
 
     def close(self) -> None:
         """Abandon what is not stored yet."""
+        # Fetch a finished task's exception, so that asyncio does not log it as never retrieved.
         if self._upload_task is not None and not self._upload_task.cancel():
             _ = self._upload_task.cancelled() or self._upload_task.exception()
 

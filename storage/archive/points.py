@@ -29,14 +29,16 @@ async def select_cluster_ids(store: Store, cluster_id: str | None) -> list[str]:
     """Return `cluster_id` alone, or all clusters of the archive if it is None. The result is never
     empty.
     """
-    found = await cluster_ids(store)
-    if not found or cluster_id not in (None, *found):
+    member_ids = await cluster_ids(store)
+    if not member_ids or cluster_id not in (None, *member_ids):
         await check_complete(store, cluster_id)
-    if not found:
+    if not member_ids:
         raise ArchiveError(f"no cluster has written to {store.url}; check the name of the archive")
-    if cluster_id is not None and cluster_id not in found:
-        raise ArchiveError(f"{store.url} has no cluster {cluster_id}; it has {', '.join(found)}")
-    return found if cluster_id is None else [cluster_id]
+    if cluster_id is not None and cluster_id not in member_ids:
+        raise ArchiveError(
+            f"{store.url} has no cluster {cluster_id}; it has {', '.join(member_ids)}"
+        )
+    return member_ids if cluster_id is None else [cluster_id]
 
 
 async def check_complete(store: Store, cluster_id: str | None) -> None:
@@ -52,17 +54,17 @@ async def check_complete(store: Store, cluster_id: str | None) -> None:
 
 async def find_incomplete_histories(store: Store) -> list[DamagedObject]:
     """Return a fault for each cluster that lacks either its manifests or its `Member` object."""
-    written, faults = await _list_history_ids(store), []
+    unregistered_ids, faults = await _list_history_ids(store), []
     for member in await cluster_ids(store):
         _, latest = await latest_manifest(store, member) or ("", Manifest())
-        written -= {member, *latest.retired_cluster_ids}
+        unregistered_ids -= {member, *latest.retired_cluster_ids}
         if not latest.generation:
             cause = (
                 f"names a cluster without a readable manifest: copy {member}/ again, or run 'ottla "
                 "backup retire' if that cluster never made a backup"
             )
             faults.append(DamagedObject(layout.member_key(member), cause))
-    return [*map(_missing_member_error, sorted(written)), *faults]
+    return [*map(_missing_member_error, sorted(unregistered_ids)), *faults]
 
 
 async def _list_history_ids(store: Store) -> set[str]:
@@ -70,14 +72,14 @@ async def _list_history_ids(store: Store) -> set[str]:
 
     This lists the whole store.
     """
-    found, other_count = set(), 0
+    history_ids, other_count = set(), 0
     async for key, _ in store.list(""):
         if layout.generation_of(key) is None:
             if (other_count := other_count + 1) > _UNRELATED_KEYS_LISTED_MAX:
                 break
         elif "/data/" not in key:
-            found.add(layout.cluster_id_of_key(key))
-    return found
+            history_ids.add(layout.cluster_id_of_key(key))
+    return history_ids
 
 
 def _missing_member_error(cluster_id: str) -> DamagedObject:
@@ -90,10 +92,10 @@ def find_point(manifest: Manifest, point: str) -> RestorePoint | None:
     name and another has this generation, the named point is returned.
     """
     named = [candidate for candidate in manifest.points if point and candidate.name == point]
-    found = named or [
+    matches = named or [
         candidate for candidate in manifest.points if str(candidate.generation) == point
     ]
-    return found[0] if found else None
+    return matches[0] if matches else None
 
 
 def unknown_point_error(store: Store, point: str) -> ArchiveError:
@@ -109,16 +111,16 @@ class ClusterPoints(NamedTuple):
 
 async def list_points(store: Store, cluster_id: str | None = None) -> list[ClusterPoints]:
     """Return each cluster's id and its kept restore points, oldest first."""
-    found = []
+    points_by_cluster = []
     faults: list[DamagedObject] = []
     for chosen_id in await select_cluster_ids(store, cluster_id):
         latest = await latest_manifest(store, chosen_id, faults)
-        found.append(
+        points_by_cluster.append(
             ClusterPoints(chosen_id, [] if latest is None else list(latest.manifest.points))
         )
-    if faults and not any(points for _, points in found):
+    if faults and not any(points for _, points in points_by_cluster):
         raise faults[0]
-    return found
+    return points_by_cluster
 
 
 class MissingObjectFinder:
@@ -132,10 +134,13 @@ class MissingObjectFinder:
         self._pages: dict[tuple[str, int, int], set[str]] = {}
 
     async def missing(self, partitions: Iterable[Partition], *more: Location) -> list[str]:
-        found = await self._missing_keys(more)
+        """Return the keys of the missing or short objects that `partitions` and the locations in
+        `more` refer to.
+        """
+        missing_keys = await self._missing_keys(more)
         pages = []
         for partition in partitions:
-            found |= await self._missing_keys(entry.location for entry in partition.extents)
+            missing_keys |= await self._missing_keys(entry.location for entry in partition.extents)
             pages += [
                 (entry, partition.start_offset) for entry in partition.extents if entry.is_page
             ]
@@ -145,8 +150,8 @@ class MissingObjectFinder:
                 self._missing_keys_of_page(*page)
                 for page in pages[first : first + _CONCURRENT_READS_MAX]
             )
-            found.update(*await asyncio.gather(*reads))
-        return sorted(found)
+            missing_keys.update(*await asyncio.gather(*reads))
+        return sorted(missing_keys)
 
     async def _missing_keys_of_page(self, entry: Extent, start_offset: int) -> set[str]:
         page_key = (
@@ -164,12 +169,12 @@ class MissingObjectFinder:
         return self._pages[page_key]
 
     async def _missing_keys(self, locations: Iterable[Location]) -> set[str]:
-        found = set()
+        missing_keys = set()
         async with self._listing_lock:
             for location in (location for location in locations if location.size):
                 if (owner_id := layout.cluster_id_of_key(location.key)) not in self._sizes:
                     listed = self._store.list(f"{owner_id}/data/")
                     self._sizes[owner_id] = {key: size async for key, size in listed}
                 if self._sizes[owner_id].get(location.key, 0) < location.position + location.size:
-                    found.add(location.key)
-        return found
+                    missing_keys.add(location.key)
+        return missing_keys

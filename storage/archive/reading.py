@@ -126,6 +126,7 @@ class ArchivedRecords:
             first, end = self._batch_range(batches, offset)
             fitting = bisect_right(batches.positions, batches.positions[first] + max_bytes) - 1
             last = min(max(fitting, first + 1), end)
+            # The extent is read to its end, so the cache may evict it.
             if last == end:
                 cache.finish(extent.location)
             if first < last:
@@ -139,6 +140,7 @@ class ArchivedRecords:
         )
 
     def _read_ahead(self, offset: int) -> None:
+        """Start to download the extents from `offset` on, within a third of their cache."""
         pages, extents = self._reader.pages, self._reader.extents
         count, size = 0, 0
         for entry in _entries_in_range(self._entries, offset, self._end_offset):
@@ -166,12 +168,14 @@ class ArchivedRecords:
             is_set = entry.HasField("first_aborted_offset")
             return is_set and entry.first_aborted_offset < end_offset
 
-        found = []
+        transactions = []
         for extent in self._iter_extents(self._entries, offset, None, has_some):
             aborted = extent.aborted
             after = aborted[bisect_left(aborted, offset, key=_BY_LAST_OFFSET) :]
-            found += [transaction for transaction in after if transaction.first_offset < end_offset]
-        return found
+            transactions += [
+                transaction for transaction in after if transaction.first_offset < end_offset
+            ]
+        return transactions
 
     def find_timestamp(self, timestamp_ms: int) -> TimestampAndOffset | None:
         """Return the first record at or after `timestamp_ms`, or None if there is none."""

@@ -79,13 +79,15 @@ class _CachedPart(Generic[T]):
         self.value: T | None = None
         self.failure: str | None = None
         self.is_spent = False
+        # The callbacks of the waiting readers, which `wake` calls.
         self.waiters: Waiters = {}
 
 
 class DownloadCache(Generic[T]):
     """Downloads and parses parts of objects, and keeps about `bytes_max` of them in memory.
 
-    `parse` runs inside a `Work`, and raises DecodeError if the bytes are invalid.
+    `parse` runs inside a `Work` (in slices, between which the event loop runs), and raises
+    DecodeError if the bytes are invalid.
     """
 
     def __init__(
@@ -205,6 +207,7 @@ class DownloadCache(Generic[T]):
         await self._download(location, part)
 
     def _has_space(self, part: _CachedPart[T]) -> bool:
+        """Return whether the part's download may begin. This may mark other parts as spent."""
         if len(self._downloading) >= DOWNLOADS_MAX:
             return False
         self._mark_idle_parts_spent()
@@ -223,6 +226,9 @@ class DownloadCache(Generic[T]):
         return True
 
     def _admit(self, key: _Key, part: _CachedPart[T]) -> None:
+        """Charge a part's size to the cache as its download begins, and evict spent parts to make
+        space.
+        """
         self._downloading[key] = self._clock.now_ms()
         self.size += part.size
         while self.size > self.bytes_max and self._spent:

@@ -99,6 +99,7 @@ class SeededLogBuilder:
             measure=target_directory.free_space.measure,
             reserve=target_directory.free_space.reserve,
         )
+        # Refuse if the disk counts as full, or if the log does not fit above the reserve.
         if space.note(space.measure()) or space.free - space.reserve < size:
             raise DiskFull(f"the disk of {target_directory.path} has no room for {size:,} bytes")
         directory = LogDirectory(
@@ -165,12 +166,14 @@ class SeededLogBuilder:
         """Abort the transactions that are open in this log, and those of the producer ids in
         `archived`, whose batches stay in the archive."""
         log = self._log
-        is_open = (i for i, p in log.producers.items() if p.transaction_first_offset is not None)
-        for producer_id in sorted({*archived, *is_open}):
+        open_producer_ids = (
+            i for i, p in log.producers.items() if p.transaction_first_offset is not None
+        )
+        for producer_id in sorted({*archived, *open_producer_ids}):
             # An unknown producer gets epoch 0, so that the marker cannot fence a live producer that
             # has the same id.
-            known = log.producers.get(producer_id)
-            producer_epoch = 0 if known is None else known.producer_epoch
+            producer = log.producers.get(producer_id)
+            producer_epoch = 0 if producer is None else producer.producer_epoch
             marker = end_transaction_batch(
                 producer_id, producer_epoch, 0, is_commit=False, timestamp_ms=timestamp_ms
             )

@@ -34,13 +34,15 @@ def parse_url(url: str) -> Bucket | str:
         )
     if url and not has_scheme:
         return url
-    found = _BUCKET.fullmatch(url)
-    if found is None or {".", ".."} & set(found["prefix"].split("/")):
+    bucket_match = _BUCKET.fullmatch(url)
+    if bucket_match is None or {".", ".."} & set(bucket_match["prefix"].split("/")):
         raise ArchiveError(
             "an archive is a folder, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or "
             "az://CONTAINER/PREFIX; a prefix is optional, and has letters, digits and . _ - + = /"
         )
-    return Bucket(found["scheme"], found["name"], found["prefix"].removeprefix("/"))
+    return Bucket(
+        bucket_match["scheme"], bucket_match["name"], bucket_match["prefix"].removeprefix("/")
+    )
 
 
 def check_key(key: str) -> None:

@@ -117,6 +117,12 @@ async def verify(
 
 @dataclass(slots=True)
 class _Progress:
+    """Counts the work of a verification.
+
+    `done` and `total` are estimated bytes, for `on_progress`. `size` and `keys` are the bytes and
+    the objects that were really read.
+    """
+
     on_progress: Callable[[int, int], None] | None
     done: int = 0
     total: int = 0
@@ -165,15 +171,15 @@ def _new_entries_with_sizes(
     earlier = {key: partition.extents for key, _, partition in _iter_partitions(before)}
     for key, name, partition in _iter_partitions(manifest):
         old = earlier.get(key, ())
-        known = set(map(_extent_identity, old))
+        old_identities = set(map(_extent_identity, old))
         for entry in partition.extents:
-            if _extent_identity(entry) not in known:
-                moved = sum(  # the bytes that moved into this page were read before
+            if _extent_identity(entry) not in old_identities:
+                moved_bytes = sum(  # the bytes that moved into this page were read before
                     extent.records_bytes
                     for extent in (old if entry.is_page else ())
                     if entry.base_offset <= extent.base_offset < entry.end_offset
                 )
-                yield name, partition, entry, max(0, entry.records_bytes - moved)
+                yield name, partition, entry, max(0, entry.records_bytes - moved_bytes)
 
 
 def _first_gap_offset(extents: Sequence[Extent], start_offset: int, end_offset: int) -> int | None:
@@ -189,14 +195,17 @@ def _first_gap_offset(extents: Sequence[Extent], start_offset: int, end_offset: 
 
 
 def _batch_fault(extent: Extent, data: bytes) -> str | None:
+    """Return how the batches in `data` differ from the extent's description, or None."""
     try:
-        found = ExtentScanner(extent.base_offset).add(data, 0)
+        scanned = ExtentScanner(extent.base_offset).add(data, 0)
     except DecodeError as error:
         return str(error)
-    found.end_offset = max(found.end_offset, extent.end_offset)  # a repair leaves a gap at the end
+    scanned.end_offset = max(
+        scanned.end_offset, extent.end_offset
+    )  # a repair leaves a gap at the end
     for name in ("end_offset", "records_bytes", "max_timestamp"):
-        if getattr(found, name) != getattr(extent, name):
-            return f"its {name} is {getattr(found, name)}, and not {getattr(extent, name)}"
+        if getattr(scanned, name) != getattr(extent, name):
+            return f"its {name} is {getattr(scanned, name)}, and not {getattr(extent, name)}"
     return None
 
 
@@ -239,30 +248,32 @@ class _ClusterCheck:
             except DamagedObject:
                 continue
             self._progress.total += sum(
-                weight for *_, weight in _new_entries_with_sizes(manifest, before)
+                estimated_bytes for *_, estimated_bytes in _new_entries_with_sizes(manifest, before)
             )
             before = manifest
 
     async def run(self) -> list[Fault]:
         for point_index in range(len(self.points)):
             await self._check_point(point_index)
-        kept = set(map(_point_identity, self.points))
+        kept_identities = set(map(_point_identity, self.points))
         # A cluster that runs may have let points expire meanwhile, and deleted their objects.
         if self._affected and (latest := await self._read_latest_manifest()) is not None:
-            kept = set(map(_point_identity, _all_points(*latest)))
+            kept_identities = set(map(_point_identity, _all_points(*latest)))
             if (
                 self.points[-1].name == LATEST_MANIFEST_NAME
-                and _point_identity(self.points[-1]) not in kept
+                and _point_identity(self.points[-1]) not in kept_identities
             ):
                 self.points.append(RestorePoint(name=LATEST_MANIFEST_NAME, manifest_key=latest.key))
-                kept.add(_point_identity(self.points[-1]))
+                kept_identities.add(_point_identity(self.points[-1]))
                 await self._check_point(len(self.points) - 1)
         faults = list(self._head_faults)
         for key, (message, runs) in sorted(self._affected.items()):
             labels: list[str] = []
             for run in runs:
                 points = [
-                    p for p in self.points[run.start : run.stop] if _point_identity(p) in kept
+                    p
+                    for p in self.points[run.start : run.stop]
+                    if _point_identity(p) in kept_identities
                 ]
                 labels.extend(_point_labels(points))
             if labels:
@@ -318,19 +329,19 @@ class _ClusterCheck:
                 )
             for identity in map(_extent_identity, partition.extents):
                 findings[identity] = self._findings[identity]
-                for found in findings[identity]:
-                    if found.end_offset > partition.start_offset:
-                        self._record_fault(point_index, found.key, found.message)
+                for finding in findings[identity]:
+                    if finding.end_offset > partition.start_offset:
+                        self._record_fault(point_index, finding.key, finding.message)
         self._previous_manifest, self._findings = manifest, findings
 
     async def _read_new_entries(self, manifest: Manifest) -> None:
         entries = _new_entries_with_sizes(manifest, self._previous_manifest)
 
         async def read() -> None:
-            for name, partition, entry, weight in entries:
-                found = await self._check_extent(name, partition.start_offset, entry)
-                self._findings[_extent_identity(entry)] = found
-                self._progress.advance(weight)
+            for name, partition, entry, estimated_bytes in entries:
+                findings = await self._check_extent(name, partition.start_offset, entry)
+                self._findings[_extent_identity(entry)] = findings
+                self._progress.advance(estimated_bytes)
 
         readers = [asyncio.create_task(read()) for _ in range(_CONCURRENT_READS_MAX)]
         try:
@@ -342,8 +353,8 @@ class _ClusterCheck:
     async def _check_extent(self, name: str, start_offset: int, extent: Extent) -> list[_Finding]:
         if extent.end_offset <= start_offset:  # expired, so its object may be deleted
             return []
-        if (known := self._findings.get(_extent_identity(extent))) is not None:
-            return known
+        if (earlier_findings := self._findings.get(_extent_identity(extent))) is not None:
+            return earlier_findings
         key = extent.location.key
         self._progress.keys.add(key)
         self._progress.size += extent.location.size
@@ -361,18 +372,26 @@ class _ClusterCheck:
             where = f"{name}, offsets {extent.base_offset} to {extent.end_offset - 1}"
             return [_Finding(key, f"{error} ({where})", extent.end_offset)]
         return [
-            found
+            finding
             for page_extent in page_extents
-            for found in await self._check_extent(name, start_offset, page_extent)
+            for finding in await self._check_extent(name, start_offset, page_extent)
         ]
 
     def _record_fault(self, point_index: int, key: str, message: str) -> None:
+        """Record that the object `key` affects a point.
+
+        Consecutive points are merged into one range.
+        """
         _, runs = self._affected.setdefault(key, (message, []))
         start = runs.pop().start if runs and runs[-1].stop >= point_index else point_index
         runs.append(range(start, point_index + 1))
 
 
 def _all_points(key: str, manifest: Manifest) -> list[RestorePoint]:
+    """Return the manifest's points.
+
+    The manifest itself is added unless a point covers all of it.
+    """
     points = list(manifest.points)
     is_point = any(point.manifest_key == key for point in points)
     if not is_point or not all(topic.is_backed_up for topic in manifest.topics):

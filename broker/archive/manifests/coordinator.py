@@ -23,6 +23,10 @@ Terms:
 - A *sweep* deletes the objects that no kept manifest refers to.
 - A manifest is *routine* if the timer started it and no caller waits for it.
 - `Work` runs a long function in slices, so that the function does not block the event loop.
+
+To *repack* is to copy live records out of objects that also contain deleted records. The *lag
+limit* is `ottla.archive.lag.max.ms`. `ArchiveView` is this broker's in-memory copy of the committed
+manifest.
 """
 
 from __future__ import annotations
@@ -70,6 +74,7 @@ logger = logging.getLogger(__name__)
 RETRY_MS_MIN: Final = 250
 CUT_ATTEMPTS: Final = 3
 SWEEP_GENERATIONS: Final = 20
+"""A sweep is due after this many manifests."""
 POINT_ATTEMPTS: Final = 20
 NAMED_POINTS_MAX: Final = 1_000
 NAME_CHARACTERS_MAX: Final = 100
@@ -92,7 +97,10 @@ class ClusterAccess:
 
 
 class _NextManifestTriggers(NamedTuple):
-    """The facts in the metadata whose change begins the next manifest at once."""
+    """The facts in the metadata that the coordinator watches.
+
+    When one changes, the next manifest begins at once.
+    """
 
     has_role: bool
     restores: frozenset[tuple[bytes, bool]]
@@ -132,6 +140,7 @@ class ArchiveCoordinator:
         self.repacker = Repacker(view.store)
         self.writing = asyncio.Lock()
         """The lock that is held while a manifest is made and committed."""
+        # The task in maintenance.py waits for this event, and then sweeps.
         self.maintenance_due = asyncio.Event()
         self._cluster = cluster
         self._view = view
@@ -280,6 +289,10 @@ class ArchiveCoordinator:
     async def _try_advance(
         self, *, is_routine: bool = False, repacks: bool = False, is_last: bool = False
     ) -> bool:
+        """Call `advance`, and record its error instead of raising it.
+
+        Returns whether the attempt met no error and no obstacle.
+        """
         try:
             await self.advance(is_routine=is_routine, repacks=repacks, is_last=is_last)
         except (ArchiveError, ProtocolError) as error:
@@ -335,6 +348,7 @@ class ArchiveCoordinator:
             previous_key, committed = await self._load_committed(is_routine=is_routine)
             if repacks and self.repacker.has_work:
                 committed = await self._repack(committed)
+            # The draft is a copy of the committed manifest that becomes the next manifest.
             draft = ManifestDraft(committed, self._store)
             draft.manifest.previous_key = previous_key
             if name:
@@ -353,8 +367,8 @@ class ArchiveCoordinator:
             draft.manifest.topic_defaults.CopyFrom(defaults)
             uploads = await draft.begin(state, topics, cut, self._cluster.log_config)
             await self._uploads.upload_all(draft, uploads, cut, is_routine=is_routine)
-            self.lag, lacking = await Work(partial(draft.finish, cut, self._clock))
-            obstacle = cut.obstacle or lacking or _restore_obstacle(state)
+            self.lag, upload_obstacle = await Work(partial(draft.finish, cut, self._clock))
+            obstacle = cut.obstacle or upload_obstacle or _restore_obstacle(state)
             manifest, history_id = draft.manifest, committed.cluster_id or self._cluster.cluster_id
             if (
                 obstacle is None
@@ -394,10 +408,15 @@ class ArchiveCoordinator:
             return False
         pause_ms = self._settings.lag_ms_max // 4
         last_ms = expiry.created_ms(manifest.points[-1]) if manifest.points else 0
+        # The age of the last point. Ages use the manifest's own clock, `expiry_timestamp_ms`.
         age_ms = manifest.expiry_timestamp_ms + now_ms - self._ages_computed_ms - last_ms
         return is_last or (since_ms is not None and min(now_ms - since_ms, age_ms) >= pause_ms)
 
     async def _repack(self, committed: Manifest) -> Manifest:
+        """Return a repacked copy of `committed`.
+
+        Repacking stops early when its time is over, or when a caller begins to wait for a manifest.
+        """
         ends_ms = (
             self._clock.now_ms() + self._settings.lag_ms_max // LAG_LIMIT_TO_THROTTLED_TIME_RATIO
         )
@@ -411,6 +430,7 @@ class ArchiveCoordinator:
         )
 
     async def take_cut(self) -> Cut:
+        """Read the offsets of all archived partitions at one consistent moment."""
         return await self._cut_reader.take(self.timestamp_ms(), self._rng.getrandbits(63))
 
     async def check_owner(self, *, is_routine: bool = False) -> bool:
@@ -436,6 +456,7 @@ class ArchiveCoordinator:
             raise
 
     async def check_role(self) -> None:
+        """Catch up with the controller, and raise unless this broker is the coordinator."""
         await self._cluster.catch_up(CATCH_UP_MS_MAX)
         self._require_role()
 
@@ -456,6 +477,10 @@ class ArchiveCoordinator:
         return self._view.manifest if is_own else None
 
     async def _load_committed(self, *, is_routine: bool) -> KeyedManifest:
+        """Return the committed manifest with its key, and publish its head if that is missing.
+
+        Before the first commit, register this cluster in the archive and return an empty manifest.
+        """
         head, manifest = self._cluster.state().archive_head, self._manifest_published_here()
         is_published = await self.check_owner(is_routine=is_routine and manifest is not None)
         if self._cluster.state().archive_head != head:
@@ -477,8 +502,11 @@ class ArchiveCoordinator:
         """
         packer = Packer(self._store, partial(self.new_data_key, manifest.generation))
         try:
-            before = manifest.cluster_settings
-            if not before.key or (before.size, before.crc32c) != (len(settings), crc32c(settings)):
+            stored_settings = manifest.cluster_settings
+            if not stored_settings.key or (stored_settings.size, stored_settings.crc32c) != (
+                len(settings),
+                crc32c(settings),
+            ):
                 manifest.cluster_settings.CopyFrom(await packer.add(settings))
             for partition in await Work(partial(planning.partitions_due_for_paging, manifest)):
                 await move_to_pages(
@@ -490,6 +518,7 @@ class ArchiveCoordinator:
             packer.close()
 
     async def _commit(self, key: str, manifest: Manifest, *, is_hurried: bool = False) -> None:
+        """Expire old restore points, and then store, commit and publish the manifest."""
         manifest.cluster_id, manifest.timestamp_ms = (
             layout.cluster_id_of_key(key),
             self.timestamp_ms(),
@@ -562,6 +591,7 @@ class ArchiveCoordinator:
 
 
 def coordinator_id(state: ClusterState) -> int | None:
+    """Return the broker id of the archive coordinator, or None if no broker is active."""
     return min((i for i, broker in state.brokers.items() if broker.active), default=None)
 
 

@@ -7,6 +7,9 @@ offsets at one consistent moment. A *position* is one partition's entry in the c
 An *extent* is a range of one partition's batches inside an object of the archive. A *restore
 point*, or point, is a manifest from which the cluster can be restored. A point with a name never
 expires, so the draft names a point before it drops records that a leader has lost.
+
+A manifest's *generation* is its sequence number. `Work` runs a long function in slices between
+which the event loop runs, and `paced` lets a slice end inside a loop.
 """
 
 from __future__ import annotations
@@ -91,14 +94,15 @@ class ManifestDraft:
         # Release 0.3.0 treats partial points as complete.
         self._allows_partial_points = finalized_level(state) >= Level.ARCHIVE_FORMAT_2
         self.manifest.next_producer_id = state.next_producer_id
-        waiting = await self._adopt_restored_extents(state, topics)
+        waiting_topic_ids = await self._adopt_restored_extents(state, topics)
 
         def list_topics() -> list[PendingUpload]:
             uploads: list[PendingUpload] = []
             for topic in topics:
-                if topic.topic_id not in waiting:
+                if topic.topic_id not in waiting_topic_ids:
                     uploads += self._add_topic(state, topic, log_config(topic), cut)
             for previous in paced(self._previous_topics.values()):
+                # Keep the tiered records of a deleted topic while it can be undeleted.
                 if previous.is_tiered and _may_be_undeleted(state, previous.topic_id):
                     self.manifest.topics.append(previous)
                     self.manifest.topics[-1].is_backed_up = False
@@ -114,7 +118,7 @@ class ManifestDraft:
         Returns the ids of the topics that must wait because their source cannot be read.
         """
         sources: dict[str, dict[bytes, Topic]] = {}
-        waiting = set()
+        waiting_topic_ids = set()
         for topic in topics if state.restores else ():
             restore = state.restores.get(topic.topic_id)
             if restore is None or restore.is_finished or topic.topic_id in self._previous_topics:
@@ -130,16 +134,17 @@ class ManifestDraft:
                     raise DamagedObject(restore.manifest_key, f"lacks the topic {topic.name}")
             except ArchiveError as error:
                 self.error = f"{topic.name} cannot be restored: {error}"
-                waiting.add(topic.topic_id)
+                waiting_topic_ids.add(topic.topic_id)
             else:
                 self._previous_topics[topic.topic_id] = Topic(
                     partitions=source_topic.partitions, is_tiered=True
                 )
-        return waiting
+        return waiting_topic_ids
 
     def _add_topic(
         self, state: ClusterState, topic: TopicMetadata, config: LogConfig, cut: Cut
     ) -> list[PendingUpload]:
+        """Add a topic to the manifest, and return the ranges that its leaders must upload."""
         previous = self._previous_topics.pop(topic.topic_id, Topic())
         positions = [
             cut.positions.get((topic.topic_id, partition.index)) for partition in topic.partitions
@@ -167,8 +172,10 @@ class ManifestDraft:
             # A DeleteRecords request after the cut may have set a start offset above the cut's end,
             # so the start offset is capped.
             end_offset = partition.end_offset if position is None else position.high_watermark
-            floor = min(state.archive_floors.get((topic.topic_id, index), 0), end_offset)
-            planning.raise_start_offset(partition, floor)
+            requested_start_offset = min(
+                state.archive_floors.get((topic.topic_id, index), 0), end_offset
+            )
+            planning.raise_start_offset(partition, requested_start_offset)
             if position is None:
                 continue
             if not partition.extents and position.high_watermark < partition.end_offset:
@@ -240,7 +247,7 @@ class ManifestDraft:
             partition.Clear()
             self.has_progressed = True
             return
-        lost_offset, is_kept = (
+        old_end_offset, is_kept_by_earlier_point = (
             partition.end_offset,
             partition.compared_leader_epoch == COMPARED_EPOCH_AFTER_TRUNCATION,
         )
@@ -255,18 +262,18 @@ class ManifestDraft:
             "%s: its leader lacks the archived offsets %d to %d, which %s keeps",
             upload.name,
             partition.end_offset,
-            lost_offset - 1,
+            old_end_offset - 1,
             "an earlier restore point"
-            if is_kept
+            if is_kept_by_earlier_point
             else self._keep_as_named_point("unclean-election"),
         )
 
     def _keep_as_named_point(self, event: str) -> str:
-        """Keep the records that are archived so far, by naming a restore point after `event`. If
-        partial points are allowed, the committed manifest becomes that point. Otherwise the last
-        existing point is used.
+        """Keep the records that are archived so far, by naming a restore point after `event`.
 
-        Returns a phrase that names the point in the node's log.
+        If the metadata version allows partial points (in which some partitions are incomplete), the
+        committed manifest becomes that point. Otherwise the last existing point is used. Returns a
+        phrase that names the point in the node's log.
         """
         points, committed = self.manifest.points, self._committed
         last_generation = points[-1].generation if points else 0
@@ -286,7 +293,7 @@ class ManifestDraft:
 
     def finish(self, cut: Cut, clock: Clock) -> Shortfall:
         """Apply retention, and return what the manifest still lacks."""
-        lag, lacking = 0, []
+        lag, incomplete_partitions = 0, []
         expiry_ms, node_time = expiry_timestamp_ms(clock), partial(node_timestamp_ms, clock)
         for topic in self.manifest.topics:
             config = self._configs.get(topic.topic_id)
@@ -297,12 +304,15 @@ class ManifestDraft:
                 if topic.is_backed_up and not (
                     position and planning.is_caught_up(partition, position)
                 ):
-                    lacking.append(f"{topic.name}-{index}")
+                    incomplete_partitions.append(f"{topic.name}-{index}")
                 if config is not None:
                     planning.apply_retention(partition, config, expiry_ms, node_time)
-        if not lacking:
+        if not incomplete_partitions:
             return Shortfall(lag, None)
-        reason = self.error or f"the upload of {named('partition', lacking)} is not complete"
+        reason = (
+            self.error
+            or f"the upload of {named('partition', incomplete_partitions)} is not complete"
+        )
         return Shortfall(lag, reason)
 
 
@@ -313,17 +323,18 @@ async def truncate_archived_at(store: Store, partition: Partition, offset: int) 
     """
     if offset >= partition.end_offset:
         return
+    # Collect the extents to remove or shorten. A page is a stored list of extents.
     tail: list[Extent] = []
     for entry in partition.extents:
         if entry.end_offset > offset:
             page = await read_page(store, entry) if entry.is_page else None
             tail += [Extent.FromString(entry.SerializeToString())] if page is None else page.extents
-    rest = None
+    shortened_extent = None
     for extent in tail:
         if extent.base_offset < offset < extent.end_offset:
             data = await read_location(store, extent.location)
-            rest = await Work(partial(extent_truncated_at, extent, data, offset))
-    planning.truncate(partition, tail, offset, rest)
+            shortened_extent = await Work(partial(extent_truncated_at, extent, data, offset))
+    planning.truncate(partition, tail, offset, shortened_extent)
 
 
 def _may_be_undeleted(state: ClusterState, topic_id: bytes) -> bool:

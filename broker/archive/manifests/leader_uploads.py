@@ -57,17 +57,19 @@ class LeaderUploads:
             self._settings.lag_ms_max // LAG_LIMIT_TO_THROTTLED_TIME_RATIO if is_routine else 0
         )
         uploads = asyncio.gather(*(self._upload(draft, *item, slow_ms) for item in by_leader))
-        slow = [leader_id for leader_id, _ in by_leader if slow_ms]
-        hurrying = [
-            asyncio.create_task(self._forward_stop_throttling(leader_id)) for leader_id in slow
+        throttled_leader_ids = [leader_id for leader_id, _ in by_leader if slow_ms]
+        hurry_tasks = [
+            asyncio.create_task(self._forward_stop_throttling(leader_id))
+            for leader_id in throttled_leader_ids
         ]
         try:
             await uploads
         finally:
-            for task in hurrying:
+            for task in hurry_tasks:
                 task.cancel()
 
     async def _forward_stop_throttling(self, leader_id: int) -> None:
+        """Wait until `hurry` is set, and then ask the leader to upload at full speed."""
         await self.hurry.wait()
         with contextlib.suppress(ProtocolError):
             await self._call(leader_id, pb.Request(hurry=True), CALL_MS_MAX)
@@ -75,6 +77,7 @@ class LeaderUploads:
     async def _upload(
         self, draft: ManifestDraft, leader_id: int, uploads: list[PendingUpload], slow_ms: int
     ) -> None:
+        """Ask one leader to upload its ranges, throttled for the first `slow_ms`."""
         upload = pb.Upload(
             generation=draft.manifest.generation,
             duration_ms_max=max(self._settings.lag_ms_max // 2, UPLOAD_MS_MIN),

@@ -44,23 +44,23 @@ def describe_take_over(latest: Manifest) -> str:
 
 async def describe_retirement(store: Store, own: Manifest, cluster_id: str) -> list[str]:
     """Describe what is lost if the cluster `cluster_id` is retired. Raises ArchiveError."""
-    if (found := await latest_manifest(store, cluster_id)) is None:
+    if (keyed_manifest := await latest_manifest(store, cluster_id)) is None:
         return [f"The archive has no manifest of cluster {cluster_id}."]
-    _, latest = found
+    _, latest = keyed_manifest
     sentences = [f"Cluster {cluster_id} last wrote to the archive at {time_text(latest)}."]
     if names := [f"'{point.name}'" for point in latest.points if point.name]:
         sentences.append(f"Its points with names: {join_many_names(names)}.")
     by_name = {topic.name: topic for topic in own.topics}
     by_id = {topic.topic_id: topic for topic in own.topics}
-    absent, comparison = set(), _HistoryComparison(store)
+    absent_topic_names, comparison = set(), _HistoryComparison(store)
     for topic in await _read_all_topics(store, latest):
         if (own_topic := by_id.get(topic.topic_id) or by_name.get(topic.name)) is None:
-            absent.add(topic.name)
+            absent_topic_names.add(topic.name)
         else:
             await comparison.add(topic, own_topic)
-    if absent:
+    if absent_topic_names:
         sentences.append(
-            f"This cluster's backup lacks its topics {join_many_names(sorted(absent))}."
+            f"This cluster's backup lacks its topics {join_many_names(sorted(absent_topic_names))}."
         )
     if comparison.lacking:
         sentences.append(
@@ -109,6 +109,8 @@ class _HistoryComparison:
     """
 
     def __init__(self, store: Store) -> None:
+        # `lacking` describes the records that only the other history has. `unknown` names the
+        # partitions that could not be compared.
         self.lacking: list[str] = []
         self.unknown: list[str] = []
         self._store = store
@@ -119,20 +121,22 @@ class _HistoryComparison:
             await asyncio.sleep(0)
             if not other_partition.extents:
                 continue
-            own_part = own.partitions[index] if index < len(own.partitions) else Partition()
-            name, last_offset, has_last = (
+            own_partition = own.partitions[index] if index < len(own.partitions) else Partition()
+            name, last_offset, has_last_batch = (
                 f"{topic.name}-{index}",
                 other_partition.end_offset - 1,
                 None,
             )
             with contextlib.suppress(DamagedObject, DecodeError):
-                has_last = await self._has_same_batch(other_partition, own_part, last_offset)
-            if has_last is None:
+                has_last_batch = await self._has_same_batch(
+                    other_partition, own_partition, last_offset
+                )
+            if has_last_batch is None:
                 self.unknown.append(name)
-            elif not has_last:
+            elif not has_last_batch:
                 self.lacking.append(f"{name} (the last ones, up to offset {last_offset})")
             if other_partition.start_offset < (
-                end_offset := min(own_part.start_offset, other_partition.end_offset)
+                end_offset := min(own_partition.start_offset, other_partition.end_offset)
             ):
                 self.lacking.append(
                     f"{name} (offsets {other_partition.start_offset} to {end_offset - 1})"
@@ -141,6 +145,10 @@ class _HistoryComparison:
     async def _has_same_batch(
         self, other_partition: Partition, own_partition: Partition, offset: int
     ) -> bool | None:
+        """Return whether both partitions have the same batch at `offset`.
+
+        Returns None if the comparison has already read more than COMPARED_BYTES_MAX.
+        """
         other_extent, own_extent = [
             await self._extent_at(partition.extents, offset)
             for partition in (other_partition, own_partition)
@@ -156,12 +164,13 @@ class _HistoryComparison:
         )
 
     async def _extent_at(self, extents: Sequence[Extent], offset: int) -> Extent | None:
-        found = next(
+        entry = next(
             (extent for extent in extents if extent.base_offset <= offset < extent.end_offset), None
         )
-        if found is not None and found.is_page:
-            return await self._extent_at((await read_page(self._store, found)).extents, offset)
-        return found
+        # A page is a stored list of extents, so search inside it.
+        if entry is not None and entry.is_page:
+            return await self._extent_at((await read_page(self._store, entry)).extents, offset)
+        return entry
 
     async def _batch_at(self, extent: Extent, offset: int) -> _BatchContent | None:
         """Return the timestamp and the records of the batch that contains `offset`, or None.

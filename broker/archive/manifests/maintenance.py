@@ -18,6 +18,10 @@ Terms:
   archive.
 
 With `is_trial`, a command only reports what it would do.
+
+A manifest's *generation* is its sequence number, and `coordinator.advance()` commits the next
+manifest. To *repack* is to copy live records out of objects that also contain deleted records. A
+*cut* is the set of all partitions' offsets at one consistent moment.
 """
 
 from __future__ import annotations
@@ -104,6 +108,7 @@ class Maintenance:
         self._clock = clock
         self._lock = asyncio.Lock()
         self._last_repack_scan_ms: int | None = None
+        # The time at which each of this cluster's pins was first seen unused, by the pin's key.
         self._unused_pins: dict[str, int] = {}
         self._seen_heads: dict[str, _SeenHead] = {}
         """The latest head of each history, by the history's id."""
@@ -145,10 +150,10 @@ class Maintenance:
         """Remove the name of a restore point, so that the point expires like an unnamed one."""
 
         def forget(manifest: Manifest) -> None:
-            found = [point for point in manifest.points if point.name == name]
-            if not (name and found):
+            named_points = [point for point in manifest.points if point.name == name]
+            if not (name and named_points):
                 raise _not_found(f"no restore point has the name '{name}'")
-            found[0].name, found[0].forgotten_name = "", name
+            named_points[0].name, named_points[0].forgotten_name = "", name
 
         await self._coordinator.advance(change=forget)
         self._coordinator.maintenance_due.set()
@@ -169,6 +174,7 @@ class Maintenance:
                 logger.warning("cluster %s is retired: its points will be deleted", cluster_id)
 
     async def retirement_losses(self, cluster_id: str) -> list[str]:
+        """Describe the data that is lost if the cluster `cluster_id` is retired."""
         _, own_manifest = await self._coordinator.current()
         return await losses.describe_retirement(self._store, own_manifest, cluster_id)
 
@@ -188,10 +194,11 @@ class Maintenance:
         )
 
     def _head_unchanged_ms(self, latest: Manifest) -> int:
-        now_ms, seen = self._clock.now_ms(), self._seen_heads.get(latest.cluster_id)
-        if seen is None or seen.generation != latest.generation:
-            seen = self._seen_heads[latest.cluster_id] = _SeenHead(latest.generation, now_ms)
-        return now_ms - seen.first_seen_ms
+        """Return for how long this process has seen `latest` as its history's last manifest."""
+        now_ms, seen_head = self._clock.now_ms(), self._seen_heads.get(latest.cluster_id)
+        if seen_head is None or seen_head.generation != latest.generation:
+            seen_head = self._seen_heads[latest.cluster_id] = _SeenHead(latest.generation, now_ms)
+        return now_ms - seen_head.first_seen_ms
 
     async def undelete(self, subject: str, *, is_trial: bool) -> str:
         """Cancel the deletion of a retired cluster or of a restore point.
@@ -249,6 +256,7 @@ class Maintenance:
         await self._scan_for_repacking(await coordinator.advance(is_hurried=is_hurried))
         while coordinator.repacker.has_work:
             await coordinator.advance(repacks=True)
+        # A sweep keeps the objects of the most recent manifests, so commit enough new ones.
         for _ in range(GRACE_GENERATIONS + 1):
             await coordinator.advance(is_hurried=is_hurried)
         await self._sweep(await self._retirements_of_silent_clusters())
@@ -262,14 +270,15 @@ class Maintenance:
     async def _retirements_of_silent_clusters(self) -> list[Retirement]:
         """Return the pending retirements whose clusters have written no manifest for long enough.
 
-        This process measures the silence itself, and waits out a remainder of up to
-        RETIREMENT_SILENCE_WAIT_MS_MAX. The manifests' timestamps are not enough: with a wrong wall
-        clock, a running cluster also seems silent.
+        This process measures the silence itself, by its monotonic clock. If a cluster's silence is
+        too short by at most RETIREMENT_SILENCE_WAIT_MS_MAX, the call sleeps for that time. The
+        manifests' timestamps are not enough: with a wrong wall clock, a running cluster also seems
+        silent.
         """
-        silent, wait_ms, left_ms, self._pins_freeable_at_ms = [], 0, 0, {}
+        silent_retirements, wait_ms, left_ms, self._pins_freeable_at_ms = [], 0, 0, {}
         for retirement in (self._view.manifest or Manifest()).deletions.retirements:
-            found = await latest_manifest(self._store, retirement.cluster_ids[0])
-            _, latest = found or ("", Manifest())
+            keyed_manifest = await latest_manifest(self._store, retirement.cluster_ids[0])
+            _, latest = keyed_manifest or ("", Manifest())
             # `left_ms` carries over to later retirements, because a cluster that was retired
             # earlier may read objects that only the pins of a later one protect.
             left_ms = max(
@@ -280,38 +289,45 @@ class Maintenance:
                 due_ms = self._clock.now_ms() + left_ms
                 self._pins_freeable_at_ms |= dict.fromkeys(retirement.cluster_ids, due_ms)
             else:
-                silent.append(retirement)
+                silent_retirements.append(retirement)
                 wait_ms = left_ms
         await asyncio.sleep(wait_ms / 1000)
-        return silent
+        return silent_retirements
 
-    async def _sweep(self, silent: Sequence[Retirement] = ()) -> None:
+    async def _sweep(self, silent_retirements: Sequence[Retirement] = ()) -> None:
         """Delete the objects that are not needed.
 
-        The pins of the clusters in `silent` are freed, unless their retirement is cancelled.
+        Also delete the pins that the clusters of `silent_retirements` have written, unless their
+        retirement is cancelled.
         """
         async with self._lock:
             try:
                 await self._complete_due_retirements(is_hurried=False)
                 key, manifest = await self._coordinator.current()
                 restores = self._cluster.state().restores.values()
-                sources = [restore.manifest_key for restore in restores if not restore.is_finished]
+                restore_source_keys = [
+                    restore.manifest_key for restore in restores if not restore.is_finished
+                ]
                 if not key:
                     return
-                waiting = [
+                uncancelled_retirements = [
                     retirement
-                    for retirement in silent
+                    for retirement in silent_retirements
                     if retirement in manifest.deletions.retirements
                 ]
-                stopped_ids = [
-                    cluster_id for retirement in waiting for cluster_id in retirement.cluster_ids
+                silent_cluster_ids = [
+                    cluster_id
+                    for retirement in uncancelled_retirements
+                    for cluster_id in retirement.cluster_ids
                 ]
-                pruned = await self._coordinator.sweeper.sweep(key, manifest, sources, stopped_ids)
+                pruned = await self._coordinator.sweeper.sweep(
+                    key, manifest, restore_source_keys, silent_cluster_ids
+                )
                 total = self._pruned_total
                 self._pruned_total = PruneResult(
                     total.objects + pruned.objects, total.size + pruned.size
                 )
-                await self._release_pins(manifest, is_restoring=bool(sources))
+                await self._release_pins(manifest, is_restoring=bool(restore_source_keys))
             except ArchiveError as error:
                 self._sweep_errors = [*self._sweep_errors[-1:], str(error)]
                 raise
@@ -351,6 +367,8 @@ class Maintenance:
         )
         reads_others = bool(self._coordinator.sweeper.owner_ids.difference(own_ids))
         pins = await membership.list_pins(self._store, await cluster_ids(self._store))
+        # A pin with the seeding suffix is needed only during a restore. The other pins are needed
+        # while this cluster reads another history's objects.
         self._unused_pins = {
             pin.key: self._unused_pins.get(pin.key, now_ms)
             for pin in pins
@@ -358,11 +376,15 @@ class Maintenance:
             and not is_restoring
             and (pin.name.endswith(membership.SEEDING_PIN_SUFFIX) or not reads_others)
         }
-        if due := [
-            key for key, ms in self._unused_pins.items() if now_ms - ms >= UNUSED_PIN_RETENTION_MS
+        if deletable_keys := [
+            key
+            for key, unused_since_ms in self._unused_pins.items()
+            if now_ms - unused_since_ms >= UNUSED_PIN_RETENTION_MS
         ]:
-            with contextlib.suppress(ArchiveError):  # if locked, the status shows the pins
-                await self._store.delete(due)
+            # A bucket may refuse to delete locked objects. The archive's status then lists these
+            # pins.
+            with contextlib.suppress(ArchiveError):
+                await self._store.delete(deletable_keys)
 
     async def _scan_for_repacking_if_due(self) -> None:
         if (manifest := self._view.manifest) is not None:
@@ -375,6 +397,7 @@ class Maintenance:
                 await self._scan_for_repacking(manifest)
 
     async def _scan_for_repacking(self, manifest: Manifest) -> None:
+        """Find the objects that contain deleted records, so that later manifests repack them."""
         async with self._lock:  # a sweep could delete pages that are being read
             await self._coordinator.repacker.survey(self._view.manifest or manifest)
         self._last_repack_scan_ms = self._clock.now_ms()
@@ -427,7 +450,7 @@ class Maintenance:
             cut, sources = await coordinator.take_cut(), await find_sources(store, state)
             if (head := state.archive_head) is not None:
                 own_manifest = sources.get(head.manifest_key, own_manifest)
-            if not is_trial:  # pin first, so that their objects are not deleted
+            if not is_trial:  # pin the source manifests first, so that their objects stay
                 await self._replace_pins([*sources], new_id)
             tiered = [t for t in state.topics.values() if self._cluster.log_config(t).is_tiered]
             inheritance = await plan_inheritance(store, state, tiered, cut, own_manifest, sources)
@@ -451,8 +474,12 @@ class Maintenance:
         await membership.join(store, reader_id, self._coordinator.timestamp_ms())
         for key in keys:
             await membership.pin(store, key, reader_id)
-        wanted = {membership.pin_key(key, reader_id) for key in keys}
-        pins = [pin for pin in await membership.list_pins(store, [old_id]) if pin.key not in wanted]
+        wanted_pin_keys = {membership.pin_key(key, reader_id) for key in keys}
+        pins = [
+            pin
+            for pin in await membership.list_pins(store, [old_id])
+            if pin.key not in wanted_pin_keys
+        ]
         with contextlib.suppress(ArchiveError):
             await store.delete([pin.key for pin in pins if pin.reader([reader_id])])
 

@@ -50,7 +50,9 @@ class Repacker:
         Objects that another cluster wrote are skipped unless that cluster is retired, because this
         cluster may not delete them.
         """
-        parts: defaultdict[str, dict[int, int]] = defaultdict(dict)
+        # By an object's key and a byte position in it: how many bytes are still needed there.
+        needed_sizes: defaultdict[str, dict[int, int]] = defaultdict(dict)
+        # The keys of the objects that each page refers to.
         pages: dict[ExtentAddress, set[str]] = {}
         for partition in (partition for topic in manifest.topics for partition in topic.partitions):
             for entry in partition.extents:
@@ -62,22 +64,30 @@ class Repacker:
                         extent.base_offset >= partition.start_offset,
                         extent.location,
                     )
-                    parts[location.key][location.position] = location.size if is_kept else 0
+                    needed_sizes[location.key][location.position] = location.size if is_kept else 0
             await asyncio.sleep(0)
-        objects = {
+        partly_deleted_keys = {
             key
             for owner_id in (manifest.cluster_id, *manifest.retired_cluster_ids)
             async for key, size in self._store.list(f"{owner_id}/data/")
-            if key in parts and sum(parts[key].values()) < size
+            if key in needed_sizes and sum(needed_sizes[key].values()) < size
         }
-        finished: set[ExtentAddress] = set()
+        finished_pages: set[ExtentAddress] = set()
 
         def check_page(place: ExtentAddress) -> None:
-            if objects and place.key not in objects and objects.isdisjoint(pages[place]):
-                finished.add(place)
+            if (
+                partly_deleted_keys
+                and place.key not in partly_deleted_keys
+                and partly_deleted_keys.isdisjoint(pages[place])
+            ):
+                finished_pages.add(place)
 
         await for_each(pages, check_page)
-        self._partly_deleted_keys, self._finished_pages, self.error = objects, finished, None
+        self._partly_deleted_keys, self._finished_pages, self.error = (
+            partly_deleted_keys,
+            finished_pages,
+            None,
+        )
 
     async def repack(
         self, committed: Manifest, new_key: Callable[[], str], has_time: Callable[[], bool]
@@ -90,7 +100,8 @@ class Repacker:
         """
         manifest, surveyed, is_changed = Manifest(), self._partly_deleted_keys, False
         manifest.CopyFrom(committed)
-        records, pages = Packer(self._store, new_key), Packer(self._store, new_key)
+        # A `Packer` collects byte strings and stores them together in new objects.
+        record_packer, page_packer = Packer(self._store, new_key), Packer(self._store, new_key)
         try:
             if manifest.cluster_settings.key in surveyed:
                 manifest.ClearField("cluster_settings")  # the coordinator stores them anew
@@ -100,17 +111,18 @@ class Repacker:
                         if self._is_repack_candidate(entry) and (not is_changed or has_time()):
                             start_offset = partition.start_offset
                             is_changed |= await self._repack_entry(
-                                entry, start_offset, records, pages
+                                entry, start_offset, record_packer, page_packer
                             )
                     await asyncio.sleep(0)
-                await records.end_object()
-            await records.finish()
-            await pages.finish()
+                await record_packer.end_object()
+            await record_packer.finish()
+            await page_packer.finish()
         except StoreError as error:  # the backup continues, and the next survey tries again
             self.error, manifest, is_changed = str(error), committed, False
         finally:
-            records.close()
-            pages.close()
+            record_packer.close()
+            page_packer.close()
+        # Nothing more can be copied, unless a new survey has run meanwhile.
         if not is_changed and surveyed is self._partly_deleted_keys:
             self._partly_deleted_keys, self._finished_pages = set(), set()
         return manifest
@@ -121,7 +133,7 @@ class Repacker:
         return entry.location.key in self._partly_deleted_keys
 
     async def _repack_entry(
-        self, entry: Extent, start_offset: int, records: Packer, pages: Packer
+        self, entry: Extent, start_offset: int, record_packer: Packer, page_packer: Packer
     ) -> bool:
         """Copy an entry's records out of the surveyed objects. Return whether the entry has
         changed.
@@ -131,14 +143,14 @@ class Repacker:
             is_moved = any(
                 extent.location.key in self._partly_deleted_keys for extent in (entry, *extents)
             )
-            kept = [extent for extent in extents if extent.end_offset > start_offset]
-            for extent in kept:
+            kept_extents = [extent for extent in extents if extent.end_offset > start_offset]
+            for extent in kept_extents:
                 if extent.location.key in self._partly_deleted_keys:
                     data = await read_location(self._store, extent.location)
                     data = await Work(partial(trim_extent_start, extent, data, start_offset))
-                    extent.location.CopyFrom(await records.add(data))
+                    extent.location.CopyFrom(await record_packer.add(data))
             if is_moved and entry.is_page:
-                entry.CopyFrom(await store_page(kept, pages))
+                entry.CopyFrom(await store_page(kept_extents, page_packer))
         except DamagedObject as error:
             self.error = f"{error}, see 'ottla backup repair'"
             self._partly_deleted_keys.discard(error.key)

@@ -97,23 +97,23 @@ class ManifestRepair:
 
         Each topic is listed with the first of those points that contains it.
         """
-        seen = {
+        seen_topic_sets = {
             _backed_up_topics(manifest),
             *(self._topics[point.manifest_key] for point in manifest.points),
         }
-        known = {topic_id for topics in seen for topic_id, _ in topics}
-        lost: dict[bytes, str] = {}
+        kept_topic_ids = {topic_id for topics in seen_topic_sets for topic_id, _ in topics}
+        labels: dict[bytes, str] = {}
         for point in dropped:
-            if (topics := self._topics.get(point.manifest_key, frozenset())) not in seen:
-                seen.add(topics)
+            if (topics := self._topics.get(point.manifest_key, frozenset())) not in seen_topic_sets:
+                seen_topic_sets.add(topics)
                 for topic_id, name in topics:
-                    if topic_id not in known:
-                        lost.setdefault(topic_id, f"{name} (--point {point.generation})")
+                    if topic_id not in kept_topic_ids:
+                        labels.setdefault(topic_id, f"{name} (--point {point.generation})")
         sentences = []
-        if lost:
+        if labels:
             sentences.append(
                 "These topics are deleted or not backed up, and lose their last backup with those "
-                f"points: {join_many_names(sorted(lost.values()))}. Before the repair, 'ottla "
+                f"points: {join_many_names(sorted(labels.values()))}. Before the repair, 'ottla "
                 "restore --topic NAME --allow-partial' with that point saves what is left."
             )
         if any(point.manifest_key not in self._topics for point in dropped):
@@ -123,6 +123,11 @@ class ManifestRepair:
     async def _repair_partition(
         self, partition: Partition, local_start: int, is_tiered: bool
     ) -> list[str]:
+        # Flatten the pages into one list of extents. A damaged page stays as a single entry.
+        """Remove the damaged extents of a partition, and return a phrase for each change.
+
+        `local_start` is the first offset that the leader has on its disk.
+        """
         page = Page()
         for entry in partition.extents:
             try:
@@ -139,6 +144,7 @@ class ManifestRepair:
             if await self._are_intact([extent]):
                 partition.extents.append(extent)
                 continue
+            # The leader lacks the damaged offsets from `first` up to `end` (exclusive).
             first, end = max(extent.base_offset, start_offset), min(extent.end_offset, local_start)
             if is_tiered and first < end:
                 changes.append(f"loses the offsets {first} to {end - 1}")

@@ -49,12 +49,19 @@ the bucket may have locked only some of the objects.
 
 
 class PruneResult(NamedTuple):
+    """The number of deleted objects, and their total size in bytes."""
+
     objects: int
     size: int
 
 
 @dataclass(slots=True)
 class _ExtentPageReferences:
+    """A page, the last generation that refers to it, and the keys of the objects that it lists.
+
+    `keys` is None until the page is read.
+    """
+
     extent: Extent
     last_generation: int = 0
     keys: frozenset[str] | None = None
@@ -126,9 +133,9 @@ class Sweeper:
         if manifest.HasField("cluster_settings"):
             self._backup_references.note(manifest.cluster_settings.key, generation)
         for topic in manifest.topics:
-            uses = self._backup_references if topic.is_backed_up else self._tiered_references
+            references = self._backup_references if topic.is_backed_up else self._tiered_references
             for partition in paced(topic.partitions):
-                uses.note_extents(partition.extents, generation)
+                references.note_extents(partition.extents, generation)
         self._scanned_manifest_keys.add(key)
 
     async def sweep(
@@ -142,18 +149,23 @@ class Sweeper:
 
         Raises ArchiveError and deletes nothing if the sweep cannot determine all needed objects.
         """
-        retired, settled = {*manifest.retired_cluster_ids}, manifest.deletions.settled_generation
-        listed = {
+        # The deletion delay has passed for the generations below `settled_generation`.
+        retired, settled_generation = (
+            {*manifest.retired_cluster_ids},
+            manifest.deletions.settled_generation,
+        )
+        stored_sizes = {
             stored.key: stored.size async for stored in self._store.list(f"{self.history_id}/")
         }
-        recent = range(manifest.generation - GRACE_GENERATIONS, manifest.generation + 1)
-        readers, unneeded, pinned = retired.union(gone), [], {key, *sources}
+        recent_generations = range(manifest.generation - GRACE_GENERATIONS, manifest.generation + 1)
+        gone_reader_ids, unneeded, pinned = retired.union(gone), [], {key, *sources}
         # The highest generation of a pinned manifest that is lost. That manifest may have referred
         # to any object up to this generation.
         lost_generation = -1
         try:
             for pin in await list_pins(self._store, [self.history_id]):
-                if pin.reader(readers):
+                # `pin.reader` returns which of these histories wrote the pin, if any.
+                if pin.reader(gone_reader_ids):
                     unneeded.append(pin.key)
                 else:
                     target = (await read_message(self._store, Pin, pin.key)).manifest_key
@@ -162,25 +174,28 @@ class Sweeper:
                         pinned.add(target)
                     except DamagedObject:
                         lost_generation = max(lost_generation, _generation_of_key(target))
-            required, needed = await self._find_needed_keys(manifest, pinned, recent)
+            required, needed = await self._find_needed_keys(manifest, pinned, recent_generations)
         except DamagedObject as error:
             self.missing = [error.key]
             raise
         self.owner_ids = {*map(cluster_id_of_key, needed)}
         for owner_id in sorted((retired | self.owner_ids) - {self.history_id}):
-            listed |= {stored.key: stored.size async for stored in self._store.list(f"{owner_id}/")}
-        absent = required - listed.keys()
+            stored_sizes |= {
+                stored.key: stored.size async for stored in self._store.list(f"{owner_id}/")
+            }
+        absent_keys = required - stored_sizes.keys()
         self.missing = sorted(
             absent_key
-            for absent_key in absent
-            if self._first_referring_generation(absent_key) < recent.stop
+            for absent_key in absent_keys
+            if self._first_referring_generation(absent_key) < recent_generations.stop
         )
-        young: list[str] = []
+        # Unneeded objects without records, such as old manifests, whose delay has not passed yet.
+        young_keys: list[str] = []
         # If a generation has two manifests, one may belong to a copy of the cluster. The copy needs
         # that manifest to begin its own history (takeover.py), so neither is deleted early.
         prefix = f"{self.history_id}/manifests/"
         manifest_counts = Counter(
-            _generation_of_key(name) for name in listed if name.startswith(prefix)
+            _generation_of_key(name) for name in stored_sizes if name.startswith(prefix)
         )
 
         def classify(name: str) -> None:
@@ -192,23 +207,27 @@ class Sweeper:
                 if generation is not None or name.startswith(layout.pins_prefix(owner_id)):
                     unneeded.append(name)
             elif owner_id == self.history_id and generation is not None:
-                if generation < min(settled, recent.start):
+                if generation < min(settled_generation, recent_generations.start):
                     unneeded.append(name)
-                elif generation < recent.start and not is_data and manifest_counts[generation] < 2:
-                    young.append(name)
+                elif (
+                    generation < recent_generations.start
+                    and not is_data
+                    and manifest_counts[generation] < 2
+                ):
+                    young_keys.append(name)
 
-        await for_each(sorted(listed.keys() - needed), classify)
+        await for_each(sorted(stored_sizes.keys() - needed), classify)
         archived_ids = await cluster_ids(self._store) if retired else ()
         if members := retired.intersection(archived_ids):
             # Delete the objects that list the retired histories as members of the archive first, so
             # that no new restore from these histories begins.
             await self._store.delete([*map(layout.member_key, sorted(members))])
         await self._delete(unneeded, FAILED_DELETES_MAX)
-        with contextlib.suppress(StoreError):  # a bucket may lock objects for the delay
-            await self._delete(young, 1)
-            unneeded += young
+        with contextlib.suppress(StoreError):  # a bucket may lock objects during the deletion delay
+            await self._delete(young_keys, 1)
+            unneeded += young_keys
         return PruneResult(
-            objects=len(unneeded), size=sum(listed.get(name, 0) for name in unneeded)
+            objects=len(unneeded), size=sum(stored_sizes.get(name, 0) for name in unneeded)
         )
 
     async def _delete(self, keys: list[str], refusals_max: int) -> None:
@@ -229,10 +248,10 @@ class Sweeper:
         kept.
         """
         points = [*manifest.points, *manifest.deletions.expired_points]
-        settled = manifest.deletions.settled_generation
+        settled_generation = manifest.deletions.settled_generation
         kept_with_tiered = {key for key in pinned if cluster_id_of_key(key) == self.history_id}
         kept_with_tiered |= {
-            p.manifest_key for p in points if p.keeps_tiered or p.generation >= settled
+            p.manifest_key for p in points if p.keeps_tiered or p.generation >= settled_generation
         }
         kept = kept_with_tiered.union(point.manifest_key for point in points)
         await self._scan_new_manifests(kept)
@@ -241,9 +260,9 @@ class Sweeper:
             for key in self._scanned_manifest_keys
             if key in kept or _generation_of_key(key) >= recent.stop
         }
-        listed = {manifest.generation, *(point.generation for point in points)}
+        required_generations = {manifest.generation, *(point.generation for point in points)}
         backed_up = await self._filter_references(
-            self._backup_references, listed, {*recent, *map(_generation_of_key, kept)}
+            self._backup_references, required_generations, {*recent, *map(_generation_of_key, kept)}
         )
         tiered = await self._filter_references(
             self._tiered_references,
@@ -257,15 +276,16 @@ class Sweeper:
             await self.note(key, await read_message(self._store, Manifest, key))
 
     async def _filter_references(
-        self, uses: _ObjectReferences, required: set[int], kept: set[int]
+        self, references: _ObjectReferences, required: set[int], kept: set[int]
     ) -> _NeededKeys:
         """Return the objects that manifests of the `required` and `kept` generations may refer to.
-        Remove all other objects from `uses`.
+        Remove all other objects from `references`.
 
         An object that only a pinned manifest refers to is kept but not required. It may be missing
         for good, because a repair cannot change a pinned manifest.
         """
 
+        # Whether one of the sorted `generations` may refer to the object.
         def is_named(generations: list[int], key: str, last_generation: int) -> bool:
             at = bisect_left(generations, self._first_referring_generation(key))
             return at == len(generations) or generations[at] <= last_generation
@@ -273,10 +293,10 @@ class Sweeper:
         is_required, is_kept = (
             partial(is_named, sorted(generations)) for generations in (required, kept)
         )
-        for address, page in [*uses.pages.items()]:
+        for address, page in [*references.pages.items()]:
             use = address.key, page.last_generation
             if not (is_required(*use) or is_kept(*use)):
-                del uses.pages[address]
+                del references.pages[address]
             elif page.keys is None:
                 try:
                     extents = (await read_page(self._store, page.extent)).extents
@@ -284,18 +304,18 @@ class Sweeper:
                 except DamagedObject:
                     if is_required(*use):
                         raise
-        await for_each(uses.pages.values(), uses.note_page)
+        await for_each(references.pages.values(), references.note_page)
         needed = _NeededKeys(required=set(), kept=set())
 
         def classify(key: str) -> None:
-            if is_required(key, uses.objects[key]):
+            if is_required(key, references.objects[key]):
                 needed.required.add(key)
-            elif not is_kept(key, uses.objects[key]):
-                del uses.objects[key]
+            elif not is_kept(key, references.objects[key]):
+                del references.objects[key]
                 return
             needed.kept.add(key)
 
-        await for_each(uses.objects, classify)
+        await for_each(references.objects, classify)
         return needed
 
     def _first_referring_generation(self, key: str) -> int:

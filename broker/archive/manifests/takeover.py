@@ -52,11 +52,14 @@ class TakeoverPlan:
 
 
 class _SourceManifest(NamedTuple):
+    """A manifest from which the new history may inherit records."""
+
     manifest: Manifest
     tiered: dict[bytes, Topic]
     shared_generation: int
     """The last generation that this manifest shares with the committed manifest."""
     continues_head: bool
+    """Whether this manifest is the committed manifest or descends from it."""
 
 
 class _ChosenVersion(NamedTuple):
@@ -107,15 +110,15 @@ async def plan_inheritance(
         _tiered_topics(own),
         [_build_source(state, own, *item) for item in manifests.items()],
     )
-    result, inventory, unknown, unproven = TakeoverPlan(), MissingObjectFinder(store), [], []
-    result.topics += [
+    plan, object_finder, later_starts, unproven = TakeoverPlan(), MissingObjectFinder(store), [], []
+    plan.topics += [
         topic for topic in own_topics.values() if topic.topic_id in state.deleted_partitions
     ]
     for topic_metadata in tiered:
         topic_id, restore = topic_metadata.topic_id, state.restores.get(topic_metadata.topic_id)
         if topic_id not in own_topics and restore is not None and not restore.is_finished:
             continue  # the next manifest adopts the extents of its source
-        result.topics.append(
+        plan.topics.append(
             topic := Topic(topic_id=topic_id, name=topic_metadata.name, is_tiered=True)
         )
         for index in range(len(topic_metadata.partitions)):
@@ -125,10 +128,12 @@ async def plan_inheritance(
                 cut.positions.get(partition_key),
             )
             local_start = position.start_offset if position else cut.refilling.get(partition_key)
+            # Keep the committed version if no leader reported offsets, or if that version reaches
+            # the leader's log and has all its objects.
             if (position is None and own.generation) or (
                 position is not None
                 and own_partition.end_offset >= position.start_offset
-                and not await inventory.missing([own_partition])
+                and not await object_finder.missing([own_partition])
             ):
                 topic.partitions.append(own_partition)
                 continue
@@ -139,7 +144,12 @@ async def plan_inheritance(
                     "as 'ottla doctor' advises, delete the topic, or restore into an empty cluster",
                 )
             best, refused_end = await _choose_partition_version(
-                store, inventory, sources, partition_key, local_start, is_refilling=position is None
+                store,
+                object_finder,
+                sources,
+                partition_key,
+                local_start,
+                is_refilling=position is None,
             )
             topic.partitions.append(best)
             if refused_end > (best.end_offset if best.extents else 0):
@@ -147,46 +157,51 @@ async def plan_inheritance(
             start = max(own_partition.start_offset, state.archive_floors.get(partition_key, 0))
             if topic_id not in own_topics and start < best.start_offset:
                 start = best.start_offset
-                unknown.append(f"{name} at offset {start}")
+                later_starts.append(f"{name} at offset {start}")
+            # The offsets before the inherited records, and between them and the leader's log.
             gaps = (start, best.start_offset), (max(start, best.end_offset), local_start)
-            result.sentences += [
+            plan.sentences += [
                 f"{name} loses the offsets {low} to {end - 1}." for low, end in gaps if low < end
             ]
-    if unknown:
-        result.sentences.append(
+    if later_starts:
+        plan.sentences.append(
             "Earlier records have expired or are lost, so these begin later: "
-            f"{join_names(unknown)}."
+            f"{join_names(later_starts)}."
         )
-    result.sentences += _describe_left_behind(state, cut, result.topics, unproven)
+    plan.sentences += _describe_left_behind(state, cut, plan.topics, unproven)
+    # The first manifest, if there is any, is the archive's latest.
     for latest in [*manifests.values()][:1]:
         if absent_names := [
             topic.name for topic in latest.topics if topic.topic_id not in state.topics
         ]:
-            result.sentences.append(
+            plan.sentences.append(
                 f"Only {latest.cluster_id} has the topics {join_names(absent_names)}."
             )
-    return result
+    return plan
 
 
 def _describe_left_behind(
     state: ClusterState, cut: Cut, inherited: Sequence[Topic], unproven: list[str]
 ) -> list[str]:
     """Return sentences about the records that only the old history keeps."""
-    sentences, others = [], state.topics.keys() - {topic.topic_id for topic in inherited}
+    sentences, uninherited_topic_ids = (
+        [],
+        state.topics.keys() - {topic.topic_id for topic in inherited},
+    )
     if unproven:
         sentences.append(
             f"The archive has records of {join_names(unproven)} that may be another cluster's. "
             "They are neither served nor deleted."
         )
-    waiting = [
+    refilling_partitions = [
         f"{state.topics[topic_id].name}-{index}"
         for topic_id, index in cut.refilling
-        if topic_id in others
+        if topic_id in uninherited_topic_ids
     ]
-    if waiting:
+    if refilling_partitions:
         sentences.append(
             "These stop waiting for archived records, and continue with those that their leaders "
-            f"have: {join_names(waiting)}."
+            f"have: {join_names(refilling_partitions)}."
         )
     if sentences:
         sentences.append(
@@ -218,7 +233,7 @@ def _copy_partition(topic: Topic | None, index: int) -> Partition:
 
 async def _choose_partition_version(
     store: Store,
-    inventory: MissingObjectFinder,
+    object_finder: MissingObjectFinder,
     sources: Sequence[_SourceManifest],
     partition_key: PartitionKey,
     local_start: int,
@@ -248,7 +263,7 @@ async def _choose_partition_version(
             if candidate.start_offset < end_offset:
                 await truncate_archived_at(store, candidate, end_offset)
                 rank = (
-                    not await inventory.missing([candidate]),
+                    not await object_finder.missing([candidate]),
                     candidate.end_offset - candidate.start_offset,
                 )
                 if rank > best_rank:

@@ -132,7 +132,7 @@ def missing_settings(
     """Return the settings in `old` that `state` lacks, fitted to the cluster of `state`.
 
     `operator` is the principal that runs the restore. Its account is not restored, because its old
-    groups, or an old cut-off of its access, could lock the operator out.
+    groups, or an old block on the account, could lock the operator out.
     """
 
     def lacking(values: Mapping[str, T], own: Mapping[str, T]) -> dict[str, T]:
@@ -141,6 +141,7 @@ def missing_settings(
                 notes.add("This cluster keeps its own values of {}.", key)
         return {key: value for key, value in values.items() if key not in own}
 
+    # `replay` applies one metadata record to the state.
     new = ClusterState()
     for resource, values in paced(old.configs.items()):
         if resource == (BROKER, ALL_BROKERS):
@@ -150,13 +151,13 @@ def missing_settings(
         new.replay(QuotasChanged(entity, lacking(limits, state.quotas.get(entity, {}))))
     # If a user has another password in this cluster, none of its old credentials is restored.
     # Otherwise the old password would still work through another SCRAM mechanism.
-    users = {
+    users_with_other_password = {
         user
         for (user, mechanism), credential in state.scram_credentials.items()
         if old.scram_credentials.get((user, mechanism)) != credential
     }
     for (user, mechanism), credential in paced(old.scram_credentials.items()):
-        if user in users:
+        if user in users_with_other_password:
             notes.add("These users keep the passwords that they have in this cluster: {}.", user)
         elif (user, mechanism) not in state.scram_credentials:
             new.replay(ScramCredentialChanged(user, mechanism, credential))
@@ -175,6 +176,7 @@ def missing_settings(
 
 
 def _fit_to_cluster(values: Mapping[str, str], broker_count: int, notes: Notes) -> dict[str, str]:
+    """Return the brokers' default settings without values that could make this cluster unusable."""
     fitted = dict(values)
     if int(fitted.get(MIN_INSYNC_REPLICAS, 1)) > max(broker_count, 1):
         fitted[MIN_INSYNC_REPLICAS] = str(broker_count)

@@ -48,14 +48,14 @@ POINTS_MAX: Final = 3_000
 NEWEST_POINTS_KEPT: Final = 3
 """This many of the newest complete points never expire."""
 PRE_DELETION_POINTS_MAX: Final = 20
-"""The last point before a topic's deletion escapes thinning.
+"""The last point before a topic's deletion is not thinned.
 
-This is the most such points that do.
+This is the limit on the number of such points.
 """
 EXPIRY_DELAY_MS_MAX: Final = 1 << 60
 """The longest delay, chosen so that a time plus the delay fits into 64 bits."""
 EXTRA_AGING_PER_MANIFEST_MS_MAX: Final = 10 * MINUTE_MS
-"""One manifest adds at most the lag limit plus this time to the ages."""
+"""One manifest adds at most `ottla.archive.lag.max.ms` plus this time to the ages."""
 
 
 def policy_of(settings: ArchiveSettings) -> Policy:
@@ -68,6 +68,9 @@ def policy_of(settings: ArchiveSettings) -> Policy:
 
 
 def created_ms(point: RestorePoint) -> int:
+    """Return the point's creation time on the clock of `Manifest.expiry_timestamp_ms`, or else its
+    wall-clock timestamp.
+    """
     return point.created_ms or point.timestamp_ms
 
 
@@ -100,6 +103,8 @@ def advance_expiry(
     expired = sorted([*deletions.expired_points, *expired], key=lambda point: point.generation)
     waiting = [] if is_hurried else [point for point in expired if point.due_ms > now_ms]
     _set_points(manifest, kept, _thin_points(waiting, now_ms))
+    # Mark the current generation (manifest number). Once the delay has passed, the marked
+    # generation is *settled*: unneeded objects of earlier generations may be deleted.
     if not deletions.marked_generation or now_ms - deletions.marked_ms >= delay_ms:
         deletions.settled_generation = deletions.marked_generation
         deletions.marked_generation, deletions.marked_ms = manifest.generation, now_ms
@@ -134,6 +139,10 @@ def _apply_policy(
 
 
 def _newest_generations(points: Sequence[RestorePoint]) -> set[int]:
+    """Return the generations (manifest numbers) of the newest points, which are always kept.
+
+    A point with `lacks` is partial.
+    """
     complete = [point for point in points if not point.lacks]
     return {point.generation for point in (*complete[-NEWEST_POINTS_KEPT:], *points[-1:])}
 
@@ -146,6 +155,7 @@ def _thin_points(points: Sequence[RestorePoint], now_ms: int) -> list[RestorePoi
     last_of_topics = [point.generation for point in points if point.precedes_deletion]
     exempt = _newest_generations(points).union(last_of_topics[-PRE_DELETION_POINTS_MAX:])
     kept = []
+    # The time of the last kept point, separately for partial (True) and complete points.
     last_ms: dict[bool, int] = {}
     for number, point in enumerate(points, 1):
         at_ms, is_partial = point.created_ms, bool(point.lacks)

@@ -31,6 +31,8 @@ SEARCHED_POINTS_MAX: Final = 60
 
 @dataclass(frozen=True, slots=True)
 class RestoreSource:
+    """The chosen restore point, with its manifest."""
+
     point: RestorePoint
     manifest: Manifest
     notes: tuple[str, ...] = ()
@@ -90,36 +92,40 @@ async def choose_point(view: ArchiveView, own_id: str, request: RestoreRequest) 
         members = [request.cluster_id]
     elif request.topic is None:
         members = [member for member in members if member != own_id]
-    matching: dict[str, list[RestorePoint]] = {}
-    kept: dict[str, Sequence[RestorePoint]] = {}
+    matching_by_cluster: dict[str, list[RestorePoint]] = {}
+    points_by_cluster: dict[str, Sequence[RestorePoint]] = {}
     faults: list[DamagedObject] = []
     for member in sorted(members, key=lambda member: member != own_id):
-        kept[member] = await points_of(view, member, faults)
-        if points := _matching_points(kept[member], request):
-            matching[member] = points
+        points_by_cluster[member] = await points_of(view, member, faults)
+        if points := _matching_points(points_by_cluster[member], request):
+            matching_by_cluster[member] = points
             if member == own_id:
                 break
-    if faults and not matching:
+    if faults and not matching_by_cluster:
         raise faults[0]
-    if not any(kept.values()):
+    # No cluster has a point. `check_complete` raises if the archive is an incomplete copy.
+    if not any(points_by_cluster.values()):
         await check_complete(store, request.cluster_id)
-    if not matching:
+    if not matching_by_cluster:
         whose = " of another cluster" if request.topic is request.cluster_id is None else ""
         raise _not_found(
             f"the archive {store.url} has no restore point{whose}{_describe_criteria(request)}"
         )
-    if len(matching) > 1:
-        found = (f"{i} (would restore {time_text(points[-1])})" for i, points in matching.items())
+    if len(matching_by_cluster) > 1:
+        choices = (
+            f"{i} (would restore {time_text(points[-1])})"
+            for i, points in matching_by_cluster.items()
+        )
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,
-            f"the archive has restore points of several clusters: {', '.join(found)}; choose one "
+            f"the archive has restore points of several clusters: {', '.join(choices)}; choose one "
             "with --cluster-id",
         )
-    ((member, points),) = matching.items()
+    ((member, points),) = matching_by_cluster.items()
     clock_notes: list[str] = []
     if request.point_name is None and request.timestamp_ms is not None:
         points, clock_notes = _points_certainly_before(
-            kept[member], points[-1], request.timestamp_ms
+            points_by_cluster[member], points[-1], request.timestamp_ms
         )
     points, notes = await _exclude_partial_points(store, points, request)
     notes += clock_notes
@@ -127,20 +133,22 @@ async def choose_point(view: ArchiveView, own_id: str, request: RestoreRequest) 
         faults += await find_incomplete_histories(store)
     if faults:
         notes.append(f"Newer restore points may be lost, since {faults[0]}.")
-    inventory = MissingObjectFinder(store)
+    object_finder = MissingObjectFinder(store)
     try:
         source = await _read_newest_point(store, points, request)
     except DamagedObject as error:
-        raise await _damaged_point_error(store, inventory, points, request, str(error)) from error
+        raise await _damaged_point_error(
+            store, object_finder, points, request, str(error)
+        ) from error
     if source.point.lacks:
         notes.append(
             f"This point is partial: {source.point.lacks}. Its last transactions may not be whole, "
             "and groups may be ahead of those partitions."
         )
-    if missing := await _find_missing_objects(inventory, source, request):
+    if missing := await _find_missing_objects(object_finder, source, request):
         lacks = f"the point of {time_text(source.point)} lacks {named('object', missing)}"
         if not request.allows_partial:
-            raise await _damaged_point_error(store, inventory, points, request, lacks)
+            raise await _damaged_point_error(store, object_finder, points, request, lacks)
         notes.append(f"Consumers stop where {lacks}, until 'ottla backup repair' gives them up.")
     return replace(source, notes=tuple(notes))
 
@@ -212,29 +220,33 @@ async def _exclude_partial_points(
 
 
 async def _find_missing_objects(
-    inventory: MissingObjectFinder, source: RestoreSource, request: RestoreRequest
+    object_finder: MissingObjectFinder, source: RestoreSource, request: RestoreRequest
 ) -> list[str]:
     manifest = source.manifest
     if request.topic is not None:
-        return await inventory.missing((source.topic(request.topic) or Topic()).partitions)
+        return await object_finder.missing((source.topic(request.topic) or Topic()).partitions)
     topics = (topic for topic in manifest.topics if topic.is_backed_up)
     partitions = (partition for topic in topics for partition in topic.partitions)
-    return await inventory.missing(partitions, manifest.cluster_settings)
+    return await object_finder.missing(partitions, manifest.cluster_settings)
 
 
 async def _damaged_point_error(
     store: Store,
-    inventory: MissingObjectFinder,
+    object_finder: MissingObjectFinder,
     points: list[RestorePoint],
     request: RestoreRequest,
     cause: str,
 ) -> ProtocolError:
+    """Build the error for a damaged point.
+
+    It suggests a recent point that has all its objects, if there is one.
+    """
     advice = "'ottla backup verify' shows which points are whole"
     for point in reversed(points[-SEARCHED_POINTS_MAX:]):
         with contextlib.suppress(DamagedObject):
             source = await _read_point(store, point)
             has_topic = request.topic is None or source.topic(request.topic) is not None
-            if has_topic and not await _find_missing_objects(inventory, source, request):
+            if has_topic and not await _find_missing_objects(object_finder, source, request):
                 advice = f"--point {point.generation} of {time_text(point)} has all its objects"
                 break
     return ProtocolError(
@@ -247,6 +259,11 @@ async def _damaged_point_error(
 async def _read_newest_point(
     store: Store, points: list[RestorePoint], request: RestoreRequest
 ) -> RestoreSource:
+    """Read the newest point.
+
+    If it lacks the requested topic and the request names no point or time, read the last point that
+    has the topic.
+    """
     source = await _read_point(store, points[-1])
     name = request.topic
     if name is None or source.topic(name) is not None:
@@ -272,16 +289,17 @@ async def _find_last_point_with_topic(
     Beyond the last `SEARCHED_POINTS_MAX` points, the search reads few manifests, and so may miss a
     topic that existed only briefly.
     """
+    # Step backwards until a point has the topic, and then bisect.
     low, high, step = 0, len(points) - 1, 1
-    found = None
+    source_with_topic = None
     while low < high:
-        middle = max(high - step, low) if found is None else (low + high) // 2
+        middle = max(high - step, low) if source_with_topic is None else (low + high) // 2
         source = await _read_point(store, points[middle])
         if source.topic(name) is None:
             high, step = middle, 1 if len(points) - middle < SEARCHED_POINTS_MAX else 2 * step
         else:
-            low, found = middle + 1, source
-    return found
+            low, source_with_topic = middle + 1, source
+    return source_with_topic
 
 
 async def _read_point(store: Store, point: RestorePoint) -> RestoreSource:
@@ -290,8 +308,8 @@ async def _read_point(store: Store, point: RestorePoint) -> RestoreSource:
 
 def _matching_points(points: Sequence[RestorePoint], request: RestoreRequest) -> list[RestorePoint]:
     if (name := request.point_name) is not None:
-        found = [point for point in points if name and point.name == name]
-        return found or [point for point in points if str(point.generation) == name]
+        named_points = [point for point in points if name and point.name == name]
+        return named_points or [point for point in points if str(point.generation) == name]
     latest_ms = request.timestamp_ms
     return [point for point in points if latest_ms is None or point.timestamp_ms <= latest_ms]
 

@@ -103,6 +103,7 @@ class RefillCopy:
         log, replica = self._log, self._replica
         await self._wait_until_written()
         if shared_offset < first_offset or await self._is_outdated(shared_offset):
+            # Empty the log. No part of it counts as compacted afterwards.
             log.rewrites.note_clean_offset(0)
             log.reset_to(first_offset)
             log.advance_log_start(first_offset)
@@ -120,8 +121,10 @@ class RefillCopy:
                 log.directory.losses.note(loss, log.clock.now_ms())
                 data = b""
             if log.config.compacts and await Work(partial(_has_gap, extent, data, 0)):
-                log.deletions.note_removal(extent.end_offset)  # for replicas that return
+                # Tells returning replicas that compaction has removed records.
+                log.deletions.note_removal(extent.end_offset)
             await self._append(data, extent.base_offset)
+            # Recreate the ABORT markers that the extent lists but the log lacks.
             await self._append(lost_abort_markers(log, extent, self._epoch_at), extent.end_offset)
         log.advance_log_start(min(self._archived.start_offset, log.log_end_offset))
 
@@ -152,19 +155,19 @@ class RefillCopy:
         async for extent, data in self._download_extents(shared_offset):
             if data is not None and await Work(partial(_has_gap, extent, data, shared_offset)):
                 # The log is dropped only if the archive can replace it.
-                everything = self._download_extents(self._archived.start_offset)
-                return all([found is not None async for _, found in everything])
+                all_extents = self._download_extents(self._archived.start_offset)
+                return all([batches is not None async for _, batches in all_extents])
         return False
 
     async def _download_extents(self, offset: int) -> AsyncIterator[_DownloadedExtent]:
         """Download and yield the extents that end above `offset`."""
-        waiting = [*reversed(self._archived.extents)]
-        while waiting:
-            if (entry := waiting.pop()).end_offset <= offset:
+        remaining_entries = [*reversed(self._archived.extents)]
+        while remaining_entries:
+            if (entry := remaining_entries.pop()).end_offset <= offset:
                 continue
             try:
                 if entry.is_page:
-                    waiting += reversed((await read_page(self._store, entry)).extents)
+                    remaining_entries += reversed((await read_page(self._store, entry)).extents)
                     continue
                 location = entry.location
                 data = await read_location(self._store, location) if location.size else b""
@@ -177,6 +180,8 @@ class RefillCopy:
         """Return the batches that extend the log at least to `end_offset`, in pieces to append.
 
         Empty batches cover the gaps.
+
+        A *run* is a series of consecutive batches in `data`.
         """
         log, pieces = self._log, [bytearray()]
         offset, is_empty = log.log_end_offset, log.log_start_offset == log.log_end_offset

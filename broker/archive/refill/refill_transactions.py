@@ -94,23 +94,23 @@ async def abort_orphaned_transactions(
     This runs on the leader. Raises KAFKA_STORAGE_ERROR.
     """
     log = replica.usable_log
-    opened = {
+    open_producers = {
         producer_id: producer
         for producer_id, producer in log.producers.items()
         if (first := producer.transaction_first_offset) is not None and first < archived.end_offset
     }
-    if not opened or state().is_mirrored(log.topic_id):
+    if not open_producers or state().is_mirrored(log.topic_id):
         return
     question = pb.UnfinishedQuestion(
         topic=replica.topic,
         index=replica.index,
-        producer_ids=opened,
+        producer_ids=open_producers,
         timestamp_ms=node_timestamp_ms(log.clock, _last_upload_timestamp_ms(manifest, archived)),
     )
     for producer_id in sorted(
-        opened.keys() - await _query_unfinished_producers(question, state, call)
+        open_producers.keys() - await _query_unfinished_producers(question, state, call)
     ):
-        producer = opened[producer_id]
+        producer = open_producers[producer_id]
         loss = (
             f"{replica.topic}-{replica.index}: aborting the transaction at offset "
             f"{producer.transaction_first_offset}, whose end is lost"

@@ -21,6 +21,9 @@ truncates the archived partition, and keeps the old records in a named restore p
 
 `__transaction_state` is never refilled. With an old state, a coordinator would take a producer's
 next commit for a retry, and confirm it without writing markers.
+
+`log.facts` is the state that a log keeps on disk beside its records. Its flag `is_refilling`
+therefore survives a crash during a refill.
 """
 
 from __future__ import annotations
@@ -79,7 +82,10 @@ class _Refill:
     leader_epoch: int
     began_ms: int
     wait_ms: int
-    """How long the leader waits for the committed manifest."""
+    """How long the leader waits for the committed manifest.
+
+    NEVER means that the wait has no time limit.
+    """
     may_truncate: bool
     """Whether the refill may truncate the records above the log's high watermark, because they are
     known to be uncommitted.
@@ -189,7 +195,7 @@ class Refills:
             )
             steps = [manual_step(Action.REPAIR_ARCHIVE, text), *ABANDON_OBJECTS_STEPS]
             if isinstance(refusal := self._view.refusal, MembershipError):
-                steps = [*refusal.steps]  # a repair is refused
+                steps = [*refusal.steps]  # `ottla backup repair` would be refused
             text = "restart this broker without ottla.archive.url"
             restart_step = manual_step(Action.CHANGE_SETTINGS, text, loses_records=True)
             yield Problem.with_steps(
@@ -216,6 +222,9 @@ class Refills:
         return log.config.is_tiered or wants_backup(state, log.topic, log.config)
 
     def _manifest_wait_ms(self, replica: Partition, log: Log, info: PartitionMetadata) -> int:
+        """Return how long a new leader waits for the current manifest, by the table in the module's
+        docstring. NEVER means no time limit.
+        """
         previous, node_id = replica.metadata, replica.machine.node_id
         if len(info.isr) > 1 or not info.leader_epoch:
             return 0
@@ -234,6 +243,7 @@ class Refills:
         return MANIFEST_WAIT_AFTER_POWER_LOSS_MS if has_its_disk else NEVER
 
     def _awaits_manifest(self, refill: _Refill) -> bool:
+        """Return whether the leader must keep waiting for the current manifest."""
         if self._view.is_current or (
             self._view.error and refill.wait_ms <= MANIFEST_WAIT_AFTER_CRASH_MS
         ):
@@ -243,6 +253,10 @@ class Refills:
         return self._clock.now_ms() - refill.began_ms < refill.wait_ms
 
     def _start_offset(self, log: Log, archived: Archived) -> int:
+        """Return the first archived offset that is not deleted.
+
+        `archive_floors` has the start offsets that DeleteRecords requests have set.
+        """
         floors = self._metadata.state.archive_floors
         return max(archived.start_offset, floors.get((log.topic_id, log.partition), 0))
 
@@ -256,30 +270,33 @@ class Refills:
         if log is None or (archived := self._tier.archived(log, False)) is None:
             return None
         end_offset, last_epoch = log.log_end_offset, log.last_epoch
-        newest = archived.epochs[-1].leader_epoch if archived.epochs else -1
-        if newest >= refill.leader_epoch:
+        newest_archived_epoch = archived.epochs[-1].leader_epoch if archived.epochs else -1
+        if newest_archived_epoch >= refill.leader_epoch:
             return None
-        if last_epoch is not None and last_epoch > max(newest, archived.compared_leader_epoch):
+        if last_epoch is not None and last_epoch > max(
+            newest_archived_epoch, archived.compared_leader_epoch
+        ):
             return None
         start_offset = self._start_offset(log, archived)
-        if last_epoch is None or last_epoch == newest or end_offset <= start_offset:
+        if last_epoch is None or last_epoch == newest_archived_epoch or end_offset <= start_offset:
             return end_offset if end_offset < max(archived.end_offset, start_offset) else None
-        if last_epoch > newest:
+        if last_epoch > newest_archived_epoch:
             return None
+        # The archive has a newer epoch than the log. Find where their last common epoch ends.
         epochs, offset = epochs_of(archived), end_offset
         for leader_epoch, first_offset in reversed(log.epochs.entries):
-            found = epochs.end_offset_for(leader_epoch, archived.end_offset)
-            if found is None or first_offset >= offset:
+            epoch_and_end = epochs.end_offset_for(leader_epoch, archived.end_offset)
+            if epoch_and_end is None or first_offset >= offset:
                 continue
-            archived_epoch, epoch_end_offset = found
+            archived_epoch, epoch_end_offset = epoch_and_end
             # Compaction may have removed a whole epoch from the archive.
             is_shared = archived_epoch == leader_epoch or log.config.compacts
             if epoch_end_offset > first_offset and is_shared:
                 offset = min(offset, epoch_end_offset)
                 break
             offset = first_offset
-        may_cut = refill.may_truncate and offset >= replica.high_watermark
-        return offset if offset == end_offset or may_cut else None
+        may_truncate = refill.may_truncate and offset >= replica.high_watermark
+        return offset if offset == end_offset or may_truncate else None
 
     # ---- refilling
 
@@ -290,6 +307,7 @@ class Refills:
         self._refill_added.set()
 
     async def _refill(self, replica: Partition, refill: _Refill) -> None:
+        """Retry the refill until it succeeds or is not needed, and then let the replica lead."""
         backoff = Backoff(first_ms=20, max_ms=2_000)
         while replica.machine.role is not Role.OFFLINE and self._may_be_refilled(
             replica.usable_log
@@ -317,6 +335,7 @@ class Refills:
             self._resume(replica)
 
     async def _attempt(self, replica: Partition, refill: _Refill) -> None:
+        """Copy the missing records once, and abort the transactions whose end is lost."""
         log, store, manifest = replica.usable_log, self._view.store, self._view.manifest
         if manifest is None or (archived := self._tier.archived(log, False)) is None:
             return
@@ -329,10 +348,10 @@ class Refills:
                 # producer ids may belong to other producers in this cluster.
                 is_restored = log.topic_id in self._metadata.state.restores
                 own_prefix = () if is_restored else f"{manifest.cluster_id}/"
-                tail = tiered_copy_start_offset(
+                tail_start_offset = tiered_copy_start_offset(
                     archived, lambda extent: extent.location.key.startswith(own_prefix)
                 )
-                first_offset = max(first_offset, tail)
+                first_offset = max(first_offset, tail_start_offset)
             async with self._slots[replica.internal]:
                 differing_offset = await first_difference(
                     store, self._reader, log, archived.extents
@@ -360,6 +379,10 @@ class Refills:
             )
 
     async def _on_damaged_object(self, refill: _Refill, error: DamagedObject) -> None:
+        """Raise `error` while the operator still has time to put the object back.
+
+        Return once the copy may skip the object.
+        """
         since_ms = refill.lost_since_ms.pop(error.key, self._clock.now_ms())
         # Raises if the folder is not mounted.
         await self._view.store.get(self._view.key or "", 0, 1)

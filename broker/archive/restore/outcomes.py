@@ -84,7 +84,8 @@ class TransactionOutcomes:
         elif has_ids or not manifest.HasField("topic_defaults"):  # release 0.3.0 stored neither
             notes.add("Transactional producers of the old cluster are fenced: start them again.")
             if not is_dry_run:
-                with contextlib.suppress(ProtocolError):  # the first producer creates it then
+                # On failure, the first producer creates the topic.
+                with contextlib.suppress(ProtocolError):
                     await self.coordinators.create_transaction_topic()
 
     async def run(self) -> None:
@@ -104,7 +105,11 @@ class TransactionOutcomes:
             await self._changed.wait()
 
     def _pending_manifest_key(self) -> str | None:
+        """Return the key of the backup's manifest if this broker still has outcomes to add from it,
+        and otherwise None.
+        """
         state = self._metadata.state
+        # Only a restore of a whole cluster keeps the ids of its topics.
         cluster_restores = (
             restore
             for restore in state.restores.values()

@@ -61,6 +61,7 @@ class Reservations:
         self._controller = controller
         self._clock = clock
         self._reserve_all_until_ms = clock.now_ms() + RESERVE_ALL_AFTER_START_MS
+        # When this broker first saw a committed manifest (`archive_head`) of its own cluster.
         self._joined_ms: int | None = None
         self._archive_read = asyncio.Event()
         self._names: set[str] = set()
@@ -93,9 +94,11 @@ class Reservations:
             )
 
     def problems(self) -> Iterator[Problem]:
-        known = self._metadata.state.topic_ids
+        existing_topics = self._metadata.state.topic_ids
         if names := sorted(
-            name for name in self._refused_names & self._reserved_names() if name not in known
+            name
+            for name in self._refused_names & self._reserved_names()
+            if name not in existing_topics
         ):
             yield Problem.with_steps(
                 ProblemKind.ARCHIVE_FOREIGN,
@@ -133,11 +136,15 @@ class Reservations:
         if state.archive_head is None and finalized_level(state) >= Level.ARCHIVE:
             self._names, self._topic_ids = set(names.values()), set(names)
             self._on_metadata(None)
+            # Without topics, this call only raises the cluster's next producer id.
             await self._controller.archive.restore_topics(
                 [], range_start_after_restore(next_producer_id)
             )
 
     async def _must_reserve_all(self) -> bool:
+        """Return whether all names and producer ids count as reserved because the archive is not
+        read yet. Waits up to WAIT_MS_MAX for that read.
+        """
         if self._metadata.state.archive_head or self._clock.now_ms() >= self._reserve_all_until_ms:
             return False
         with contextlib.suppress(TimeoutError):
@@ -146,6 +153,7 @@ class Reservations:
         return not self._archive_read.is_set()
 
     def _on_metadata(self, _delta: object) -> None:
+        """Note this cluster's first manifest, and free the names once the restore is finished."""
         if not self._reserved_names():
             return
         state = self._metadata.state

@@ -18,6 +18,9 @@ point*, or point, is a manifest from which the cluster can be restored. To *join
 register as a cluster that writes to it. A *pin* is an object by which one cluster stops another
 from deleting a manifest and its objects. A *drill* is a restore that downloads all records and does
 not join. `Work` runs a long function in slices, so that the function does not block the event loop.
+
+A *history* is the chain of manifests that one cluster writes under one key prefix. To *seed* a
+replica is to build its log from the archive.
 """
 
 from __future__ import annotations
@@ -161,7 +164,7 @@ class Restorer:
 
     def progress(self) -> list[TopicProgress]:
         """Return the progress of each restored topic. Run this method inside a `Work`."""
-        state, found = self._metadata.state, []
+        state, topic_progress = self._metadata.state, []
         for topic_id, restore in paced([*state.restores.items()]):
             if (topic := state.topics.get(topic_id)) is not None:
                 replicas = self._seeder.progress.get(topic_id, {}).values()
@@ -170,7 +173,7 @@ class Restorer:
                     for replica in replicas
                     if replica.error is not None
                 )
-                found.append(
+                topic_progress.append(
                     TopicProgress(
                         name=topic.name,
                         is_finished=restore.is_finished,
@@ -182,7 +185,7 @@ class Restorer:
                         else None,
                     )
                 )
-        return found
+        return topic_progress
 
     # ---- steps 1 to 4
 
@@ -199,32 +202,42 @@ class Restorer:
             for sentence in source.notes:
                 notes.add(sentence)
             state = self._metadata.state.copy()
-            sources = await Work(partial(self._select_topics, state, source, request, notes))
-            new = {
+            source_topics = await Work(partial(self._select_topics, state, source, request, notes))
+            new_topics = {
                 name: topic
-                for name, topic in sources.items()
+                for name, topic in source_topics.items()
                 if not _is_restored_from(state, name, source)
             }
-            if sources and not new:
+            if source_topics and not new_topics:
                 notes = Notes()
                 notes.add("This restore was begun before, and is not repeated.")
                 if request.is_joining and not request.is_dry_run:  # a drill becomes a real restore
                     await self._maintenance.join()
-                return await Work(partial(_build_plan_report, state, source, sources, [], notes))
+                return await Work(
+                    partial(_build_plan_report, state, source, source_topics, [], notes)
+                )
             settings = ClusterState()
-            empty = [topic for topic in map(state.topic_named, new) if topic and not topic.internal]
+            empty_topics = [
+                topic
+                for topic in map(state.topic_named, new_topics)
+                if topic and not topic.internal
+            ]
             if request.topic is None:
-                await self._check_empty(empty)
-                await self._check_no_groups(sources)
+                await self._check_empty(empty_topics)
+                await self._check_no_groups(source_topics)
                 settings = await self._settings_to_add(source, request, notes)
-            old = await cluster_settings.read_topic_defaults(self._store, source.manifest)
+            old_defaults = await cluster_settings.read_topic_defaults(self._store, source.manifest)
             topics = await Work(
-                partial(self._plan_topics, source, new, settings, old, request, notes)
+                partial(
+                    self._plan_topics, source, new_topics, settings, old_defaults, request, notes
+                )
             )
-            admin, taken = self._controller.archive, {topic.name for topic in empty}
+            # The empty topics still exist, so the validation leaves out their names.
+            admin, taken_names = self._controller.archive, {topic.name for topic in empty_topics}
             next_producer_id = source.manifest.next_producer_id
-            free = [topic for topic in topics if topic.name not in taken]
-            await admin.restore_topics(free, next_producer_id, validate_only=True)
+            free_topics = [topic for topic in topics if topic.name not in taken_names]
+            await admin.restore_topics(free_topics, next_producer_id, validate_only=True)
+            # New producer ids must begin above those that the old cluster has used.
             if request.topic is None or next_producer_id > state.next_producer_id:
                 next_producer_id = range_start_after_restore(next_producer_id)
             if request.topic is None and self._outcomes is not None:
@@ -240,11 +253,13 @@ class Restorer:
                     await self._join_and_pin(source, is_download)
                 await cluster_settings.apply(settings, self._controller)
                 await remove_empty(
-                    empty, state, self._controller, partial(self._check_empty, empty)
+                    empty_topics, state, self._controller, partial(self._check_empty, empty_topics)
                 )
                 await admin.restore_topics(topics, next_producer_id)
                 logger.info("restoring %d topics from %s", len(topics), source.key)
-            return await Work(partial(_build_plan_report, state, source, sources, topics, notes))
+            return await Work(
+                partial(_build_plan_report, state, source, source_topics, topics, notes)
+            )
 
     async def _choose_source(self, request: RestoreRequest) -> RestoreSource:
         """Return the point to restore from.
@@ -253,6 +268,7 @@ class Restorer:
         """
         state = self._metadata.state
         if request.topic is None:
+            # Only a restore of a whole cluster keeps the ids of its topics.
             begun = (
                 restore
                 for restore in state.restores.values()
@@ -324,19 +340,22 @@ class Restorer:
     async def _check_empty(self, topics: Sequence[TopicMetadata]) -> None:
         """Raise unless it is certain that none of the topics ever had a record."""
         state = self._metadata.state
-        empty = (
+        empty_ids = (
             {topic.topic_id for topic in topics}
             if finalized_level(state) >= Level.ARCHIVE_FORMAT_2
             else set()
         )
-        question = RestoringQuestion(topic_ids=empty, asks_groups=True)
-        for broker_id in [*state.brokers] if empty else ():
+        question = RestoringQuestion(topic_ids=empty_ids, asks_groups=True)
+        for broker_id in [*state.brokers] if empty_ids else ():
             if not state.brokers[broker_id].fenced:
-                empty.intersection_update((await self._query_broker(broker_id, question)).topic_ids)
-        if names := [topic.name for topic in topics if topic.topic_id not in empty]:
+                empty_ids.intersection_update(
+                    (await self._query_broker(broker_id, question)).topic_ids
+                )
+        if names := [topic.name for topic in topics if topic.topic_id not in empty_ids]:
             raise _not_empty_error("topics", names)
 
     async def _check_no_groups(self, restored_topics: Iterable[str]) -> None:
+        """Raise INVALID_REQUEST if a group in this cluster has committed offsets."""
         state = self._metadata.state
         if all(
             topic.internal or topic.name == self._host.audit_topic
@@ -352,24 +371,29 @@ class Restorer:
     async def _settings_to_add(
         self, source: RestoreSource, request: RestoreRequest, notes: Notes
     ) -> ClusterState:
+        """Return the point's users, ACLs, quotas and settings that this cluster lacks."""
         if not source.manifest.HasField("cluster_settings"):
             return ClusterState()
         location = source.manifest.cluster_settings
         data = await read_location(self._store, location)
-        old = await asyncio.to_thread(cluster_settings.decode, location.key, data)
+        old_settings = await asyncio.to_thread(cluster_settings.decode, location.key, data)
         state = self._metadata.state.copy()
-        missing = partial(cluster_settings.missing_settings, operator=request.principal)
-        new = await Work(partial(missing, old, state, _broker_count(state), notes))
+        find_missing = partial(cluster_settings.missing_settings, operator=request.principal)
+        new_settings = await Work(
+            partial(find_missing, old_settings, state, _broker_count(state), notes)
+        )
         if self._host.access_rules is None:
-            if new.acls:
+            if new_settings.acls:
                 notes.add("The restored rights have no effect, since no authorizer is configured.")
         elif request.principal is not None:
             groups = state.groups_of(request.principal).union(request.groups)
             check = partial(cluster_settings.check_access, groups=groups)
             await Work(
-                partial(check, state.acls, new.acls, request.principal, self._host.access_rules)
+                partial(
+                    check, state.acls, new_settings.acls, request.principal, self._host.access_rules
+                )
             )
-        return new
+        return new_settings
 
     def _plan_topics(
         self,
@@ -411,9 +435,9 @@ class Restorer:
         own_id, source_id = history_id(self._metadata.state), source.manifest.cluster_id
         await pin(self._store, source.key, own_id, SEEDING_PIN_SUFFIX)
         # The point may have expired just before it was pinned.
-        kept = {point.manifest_key for point in await points_of(self._view, source_id)}
-        kept.update(restore.manifest_key for restore in self._metadata.state.restores.values())
-        if source.key not in kept:
+        kept_keys = {point.manifest_key for point in await points_of(self._view, source_id)}
+        kept_keys.update(restore.manifest_key for restore in self._metadata.state.restores.values())
+        if source.key not in kept_keys:
             await self._unpin([source.key])
             raise ProtocolError(
                 ErrorCode.RESOURCE_NOT_FOUND,
@@ -515,6 +539,9 @@ class Restorer:
                 await self._changed.wait()
 
     def _restores_to_finish(self) -> list[Restore]:
+        """Return the unfinished restores if this is the unfenced broker with the lowest id, and
+        otherwise an empty list.
+        """
         state = self._metadata.state
         unfenced = (broker.broker_id for broker in state.brokers.values() if not broker.fenced)
         if min(unfenced, default=None) != self._node_id:
@@ -534,29 +561,39 @@ class Restorer:
         elected.
         """
         state = self._metadata.state
-        adopted = [
+        # Records that stay in the archive must first be listed in this cluster's own manifest.
+        listed_restores = [
             restore
             for restore in restores
             if restore.is_download or self._view.topic(restore.topic_id)
         ]
-        awaited = await Work(partial(_electable_topics_by_broker, state, adopted))
-        ready = {topic_id for topic_ids in awaited.values() for topic_id in topic_ids}
+        topic_ids_by_broker = await Work(
+            partial(_electable_topics_by_broker, state, listed_restores)
+        )
+        ready_ids = {
+            topic_id for topic_ids in topic_ids_by_broker.values() for topic_id in topic_ids
+        }
         transactions = state.topic_named(TRANSACTION_TOPIC)
-        cluster_restore_ids = ready.intersection(restore.source_topic_id for restore in restores)
+        cluster_restore_ids = ready_ids.intersection(
+            restore.source_topic_id for restore in restores
+        )
         for partition in transactions.partitions if transactions and cluster_restore_ids else ():
             if partition.leader_id is not None:  # this leader adds transactional ids
-                awaited.setdefault(partition.leader_id, set()).update(cluster_restore_ids)
-        for broker_id, topic_ids in awaited.items():
-            built: Sequence[Uuid] = ()
+                topic_ids_by_broker.setdefault(partition.leader_id, set()).update(
+                    cluster_restore_ids
+                )
+        for broker_id, topic_ids in topic_ids_by_broker.items():
+            built_ids: Sequence[Uuid] = ()
             with contextlib.suppress(ProtocolError):
-                built = (
+                built_ids = (
                     await self._query_broker(broker_id, RestoringQuestion(topic_ids=topic_ids))
                 ).topic_ids
-            ready -= topic_ids.difference(built)
-        if not ready:
+            ready_ids -= topic_ids.difference(built_ids)
+        if not ready_ids:
             return
-        await self._controller.archive.finish_restores(sorted(ready))
-        keys = {restore.manifest_key for restore in restores if restore.topic_id in ready}
+        await self._controller.archive.finish_restores(sorted(ready_ids))
+        # Unpin the points that no unfinished restore needs.
+        keys = {restore.manifest_key for restore in restores if restore.topic_id in ready_ids}
         keys -= {
             restore.manifest_key
             for restore in self._metadata.state.restores.values()
@@ -577,7 +614,7 @@ def _electable_topics_by_broker(
 
     Topics with a partition that has no leader are left out.
     """
-    awaited: dict[int, set[Uuid]] = {}
+    topic_ids_by_broker: dict[int, set[Uuid]] = {}
     for restore in restores:
         topic = state.topics.get(restore.topic_id)
         if topic is not None and all(
@@ -585,8 +622,8 @@ def _electable_topics_by_broker(
         ):
             for partition in paced(topic.partitions):
                 for broker_id in _electable_replicas(partition):
-                    awaited.setdefault(broker_id, set()).add(topic.topic_id)
-    return awaited
+                    topic_ids_by_broker.setdefault(broker_id, set()).add(topic.topic_id)
+    return topic_ids_by_broker
 
 
 def _broker_count(state: ClusterState) -> int:

@@ -83,7 +83,10 @@ class _SourceTopic(NamedTuple):
 
 
 class RestoredLogBuilder:
-    """Builds the log of each restored replica in `ReplicaLogs.unseeded`, in a task of its own."""
+    """Builds the log of each restored replica, in one task for each replica.
+
+    `ReplicaLogs.unseeded` lists the replicas that still lack their log.
+    """
 
     def __init__(
         self,
@@ -109,7 +112,7 @@ class RestoredLogBuilder:
         self._sources: dict[str, _IndexedManifest] = {}
         """The manifests that tasks use, by key."""
         self._manifest_read_lock = asyncio.Lock()
-        replica_logs.on_unseeded = lambda _: None  # until `run`
+        replica_logs.on_unseeded = lambda _: None  # until `run` sets the real callback
 
     async def run(self) -> None:
         """Start a task for each replica that needs its log, until cancelled."""
@@ -144,6 +147,9 @@ class RestoredLogBuilder:
             )
 
     def _on_replica_needs_log(self, group: asyncio.TaskGroup, key: PartitionKey) -> None:
+        """Cancel the replica's running task, and start a new one if the replica still lacks its
+        log.
+        """
         topic_id, index = key
         if (task := self._tasks.pop(key, None)) is not None:
             task.cancel()
@@ -155,6 +161,7 @@ class RestoredLogBuilder:
             self._tasks[key] = group.create_task(self._seed(topic, index, progress))
 
     async def _seed(self, topic: TopicMetadata, index: int, progress: ReplicaProgress) -> None:
+        """Build one replica's log, retrying after errors, and then notify `ReplicaLogs`."""
         key, is_built = (topic.topic_id, index), False
         backoff = Backoff(*RESTART_PAUSE_MS)
         # If the restore finishes without this replica, stop building. The replica then fetches the
@@ -185,11 +192,12 @@ class RestoredLogBuilder:
         )
         if index >= len(source.partitions) or not source.partitions[index].end_offset:
             return False
+        # Without `is_download`, the records stay in the archive, and the log begins at their end.
         partition, is_download = source.partitions[index], restore.is_download
         progress.downloaded_bytes = 0
         progress.total_bytes = records_bytes(partition) if is_download else 0
         start_offset = partition.start_offset if is_download else partition.end_offset
-        archived = (
+        archived_producer_ids = (
             []
             if is_download
             else [transaction.producer_id for transaction in partition.open_transactions]
@@ -198,7 +206,9 @@ class RestoredLogBuilder:
 
         def finish(seed: SeededLogBuilder) -> None:
             seed.extend_to(partition.end_offset)
-            seed.abort_open_transactions(archived, source.leader_epoch_max, manifest.timestamp_ms)
+            seed.abort_open_transactions(
+                archived_producer_ids, source.leader_epoch_max, manifest.timestamp_ms
+            )
             if topic.name == OFFSETS_TOPIC:
                 mark = build_batch([(RESTORE_MARK_KEY, b"", (), manifest.timestamp_ms)])
                 seed.append_unarchived_batch(mark, source.leader_epoch_max)

@@ -5,6 +5,9 @@ can have written different records at the same offset in the same epoch.
 
 An *extent* is a range of one partition's batches inside an object of the archive. A *page* is a
 stored list of extents, which the manifest refers to with a single entry.
+
+`Work` runs a long function in slices between which the event loop runs, and `paced` lets a slice
+end inside a loop.
 """
 
 from __future__ import annotations
@@ -93,10 +96,10 @@ def _is_uncompacted(header: BatchHeader) -> bool:
 
 def _last_overlapping_extent(entries: Iterable[Extent], log: Log) -> Extent | None:
     start, end = log.log_start_offset, log.log_end_offset
-    shared = [
+    overlapping = [
         extent for extent in entries if max(extent.base_offset, start) < min(extent.end_offset, end)
     ]
-    return shared[-1] if shared else None
+    return overlapping[-1] if overlapping else None
 
 
 async def _read_local_batches(reader: SliceReader, log: Log, extent: Extent) -> _LocalBatches:
@@ -166,8 +169,10 @@ class LogComparisons:
             for log in [*self._waiting]:
                 archived, leader_epoch = self._waiting[log]
                 with contextlib.suppress(ArchiveError, OSError, ProtocolError):
-                    found = await first_difference(self._store, self._reader, log, archived.extents)
-                    if found is None:
+                    differing_offset = await first_difference(
+                        self._store, self._reader, log, archived.extents
+                    )
+                    if differing_offset is None:
                         self._equal_in_epoch[log] = leader_epoch
                 del self._waiting[log]
                 await asyncio.sleep(0)

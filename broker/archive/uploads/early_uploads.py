@@ -52,7 +52,10 @@ ARRIVAL_TO_UPLOAD_TIME_RATIO: Final = 3
 
 
 class _UploadedPrefix(NamedTuple):
-    """The part of a partition that is uploaded before the coordinator's request."""
+    """The part of a partition that is uploaded before the coordinator's request.
+
+    `first` is the range with which the early upload of the partition began.
+    """
 
     first: pb.Range
     partition: ArchivedPartition
@@ -105,9 +108,13 @@ class EarlyUploads:
         self._generation = 0
         self._uploaded: dict[PartitionKey, _UploadedPrefix] = {}
         self._ends_ms: int | None = None
-        """Until when early uploads may begin. None after a cut, or after a failure."""
+        """The time until which early uploads may begin.
+
+        It is None after a cut, or after a failure.
+        """
         self._began_ms = clock.now_ms()
         """The time at which the last upload began."""
+        # The time over which the last early upload was spread.
         self._slow_ms = 0
         self._idle = asyncio.Event()
         self._idle.set()
@@ -122,10 +129,10 @@ class EarlyUploads:
                 continue
             if not self._view.is_owned:
                 continue
-            received = sum(topic.bytes_in for topic in self._replicas.traffic.values())
-            if received - checked_bytes < EARLY_UPLOAD_BYTES_MIN // 4:
+            received_bytes = sum(topic.bytes_in for topic in self._replicas.traffic.values())
+            if received_bytes - checked_bytes < EARLY_UPLOAD_BYTES_MIN // 4:
                 continue
-            checked_bytes = received
+            checked_bytes = received_bytes
             self._idle.clear()
             try:
                 await self._upload_early()
@@ -153,7 +160,7 @@ class EarlyUploads:
         if not (is_predicted and await self._are_stored(uploaded.values())):
             return await self._uploader.serve(request)
         upload.slow_ms = min(upload.slow_ms, self._slow_ms)
-        starts = await Work(
+        prefixes = await Work(
             lambda: [
                 _skip_uploaded_prefix(upload_range, uploaded)
                 for upload_range in paced(upload.ranges)
@@ -162,10 +169,10 @@ class EarlyUploads:
         response = await self._uploader.upload(upload)
 
         def join_all() -> None:
-            for start, result in paced(zip(starts, response.results, strict=False)):
-                if start is not None and _has_succeeded(result):
-                    _extend_prefix(start, result)
-                    result.partition = start.partition.SerializeToString()
+            for prefix, result in paced(zip(prefixes, response.results, strict=False)):
+                if prefix is not None and _has_succeeded(result):
+                    _extend_prefix(prefix, result)
+                    result.partition = prefix.partition.SerializeToString()
 
         await Work(join_all)
         return response.SerializeToString()
@@ -198,6 +205,7 @@ class EarlyUploads:
         return True
 
     def _note_manifest(self) -> None:
+        """Forget the earlier uploads, and allow early uploads for the next generation."""
         assert self._view.manifest is not None
         self._generation, self._uploaded = self._view.manifest.generation + 1, {}
         self._ends_ms = self._clock.now_ms() + self._lag_ms_max
@@ -205,7 +213,7 @@ class EarlyUploads:
     async def _upload_early(self) -> None:
         # A new manifest replaces `self._uploaded`, and so discards what this call adds.
         upload, uploaded = pb.Upload(generation=self._generation), self._uploaded
-        starts, size = await Work(partial(self._plan, upload, uploaded))
+        prefixes, size = await Work(partial(self._plan, upload, uploaded))
         if size < EARLY_UPLOAD_BYTES_MIN or self._ends_ms is None:
             return
         before_ms, self._began_ms = self._began_ms, self._clock.now_ms()
@@ -213,28 +221,28 @@ class EarlyUploads:
         upload.slow_ms = self._slow_ms = arrival_ms // ARRIVAL_TO_UPLOAD_TIME_RATIO
         upload.duration_ms_max = upload.slow_ms + UPLOAD_MS_MAX
         response = await self._uploader.upload(upload, is_early=True)
-        for start, result in zip(starts, response.results, strict=False):
+        for prefix, result in zip(prefixes, response.results, strict=False):
             if _has_succeeded(result):
-                _extend_prefix(start, result)
-                uploaded[start.first.topic_id, start.first.index] = start
+                _extend_prefix(prefix, result)
+                uploaded[prefix.first.topic_id, prefix.first.index] = prefix
 
     def _plan(self, upload: pb.Upload, uploaded: dict[PartitionKey, _UploadedPrefix]) -> _EarlyPlan:
         """Add the ranges of busy partitions to `upload`."""
-        starts, total = [], 0
+        prefixes, total = [], 0
         for partition in paced(self._replicas.partitions):
             with contextlib.suppress(ProtocolError):
                 if (upload_range := self._predict_range(partition)) is None:
                     continue
                 offset = upload_range.archived_offset
-                start = _skip_uploaded_prefix(upload_range, uploaded) or _UploadedPrefix(
+                prefix = _skip_uploaded_prefix(upload_range, uploaded) or _UploadedPrefix(
                     upload_range, ArchivedPartition(start_offset=offset, end_offset=offset)
                 )
                 size = uploader.estimate_bytes(partition.usable_log, upload_range)
                 if size >= uploader.SMALL_EXTENT_BYTES:
                     upload.ranges.append(upload_range)
-                    starts.append(start)
+                    prefixes.append(prefix)
                     total += size
-        return _EarlyPlan(starts, total)
+        return _EarlyPlan(prefixes, total)
 
     def _predict_range(self, partition: Partition) -> pb.Range | None:
         """Return the range that the coordinator would request now.
@@ -274,16 +282,16 @@ def _skip_uploaded_prefix(
 
     Returns None, and leaves the range unchanged, if no early upload matches the range's start.
     """
-    start = uploaded.get((upload_range.topic_id, upload_range.index))
-    if start is None or _range_inputs(start.first) != _range_inputs(upload_range):
+    prefix = uploaded.get((upload_range.topic_id, upload_range.index))
+    if prefix is None or _range_inputs(prefix.first) != _range_inputs(upload_range):
         return None
-    if not start.partition.extents or start.partition.end_offset > upload_range.to_offset:
+    if not prefix.partition.extents or prefix.partition.end_offset > upload_range.to_offset:
         return None
-    upload_range.from_offset = upload_range.archived_offset = start.partition.end_offset
+    upload_range.from_offset = upload_range.archived_offset = prefix.partition.end_offset
     upload_range.ClearField("archived_leader_epoch")  # the first part has compared the log
-    known = ArchivedPartition(open_transactions=start.partition.open_transactions)
-    upload_range.open_transactions = known.SerializeToString()
-    return start
+    open_at_prefix_end = ArchivedPartition(open_transactions=prefix.partition.open_transactions)
+    upload_range.open_transactions = open_at_prefix_end.SerializeToString()
+    return prefix
 
 
 def _range_inputs(upload_range: pb.Range) -> _RangeInputs:
@@ -305,6 +313,7 @@ def _has_succeeded(result: pb.RangeResult) -> bool:
     return not (result.error or result.HasField("diverged_offset"))
 
 
-def _extend_prefix(start: _UploadedPrefix, result: pb.RangeResult) -> None:
+def _extend_prefix(prefix: _UploadedPrefix, result: pb.RangeResult) -> None:
+    """Append the extents of a successful upload to the part that was uploaded before."""
     rest = ArchivedPartition.FromString(result.partition)
-    planning.add_uploaded(start.partition, start.first, rest, timestamp_ms=0)
+    planning.add_uploaded(prefix.partition, prefix.first, rest, timestamp_ms=0)

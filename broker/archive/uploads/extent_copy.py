@@ -105,6 +105,8 @@ class ExtentCopy:
         return crc
 
     def _copy(self, log_slice: LogSlice, target: memoryview, crc: int) -> int:
+        # `SliceCheck` verifies the slice in pieces. `read_end` is the number of bytes read so far,
+        # and each step covers the bytes from `start` to `end`.
         check, read_end, end = SliceCheck(log_slice), 0, 0
         while (start := end) < len(target):
             end = start + STEP_BYTES * (1 if self._pauses.is_throttling else UNTHROTTLED_STEPS)

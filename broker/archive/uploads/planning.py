@@ -7,6 +7,10 @@ time to time, which replaces all its extents.
 
 The functions change the protobuf messages that they are given, which belong to a manifest that is
 not committed yet.
+
+A `position` has the offsets that the partition's leader has reported.
+`Partition.compared_leader_epoch` is the leader epoch in which the leader last compared its log with
+the archive.
 """
 
 from __future__ import annotations
@@ -31,6 +35,7 @@ DAY_MS: Final = 86_400_000
 MERGED_EXTENTS_MIN: Final = 8
 """When a partition ends with this many small extents, they are uploaded again as one extent."""
 REWRITE_SLACK_BYTES: Final = 1024 * 1024
+"""A compacted log is uploaded whole once the archive has twice its size plus this many bytes."""
 
 _get_end_offset: Final = attrgetter("end_offset")
 
@@ -120,8 +125,8 @@ def next_range(
     if partition.extents and partition.compared_leader_epoch != position.leader_epoch:
         upload_range.last_extent = partition.extents[-1].SerializeToString()
     if partition.open_transactions and not is_whole:
-        known = Partition(open_transactions=partition.open_transactions)
-        upload_range.open_transactions = known.SerializeToString()
+        open_at_end = Partition(open_transactions=partition.open_transactions)
+        upload_range.open_transactions = open_at_end.SerializeToString()
     return upload_range
 
 
@@ -188,15 +193,16 @@ def add_uploaded(
         partition.CopyFrom(uploaded)
         partition.rewritten_timestamp_ms = timestamp_ms
         return
-    kept = bisect_right(partition.extents, uploaded.start_offset, key=_get_end_offset)
-    for replaced in partition.extents[kept:]:
+    kept_count = bisect_right(partition.extents, uploaded.start_offset, key=_get_end_offset)
+    # Move the aborted transactions of the replaced extents to the new extents.
+    for replaced in partition.extents[kept_count:]:
         for aborted in replaced.aborted:
             at = bisect_right(uploaded.extents, aborted.last_offset, key=_get_end_offset)
             uploaded.extents[at].aborted.append(aborted)
     for extent in uploaded.extents:
         extent.aborted.sort(key=attrgetter("last_offset"))
         set_first_aborted_offset(extent)
-    del partition.extents[kept:]
+    del partition.extents[kept_count:]
     partition.extents.extend(uploaded.extents)
     partition.end_offset = uploaded.end_offset
     for entry in uploaded.epochs:
@@ -214,20 +220,27 @@ def truncate(
     `tail` has the extents of all entries that end above `offset`, with pages resolved. `rest` is
     the part below `offset` of the extent that `offset` lies in.
     """
-    opened = {transaction.producer_id: transaction for transaction in partition.open_transactions}
-    starts = {transaction.producer_id: transaction.first_offset for transaction in opened.values()}
+    # A transaction whose ABORT marker is cut off becomes open again.
+    open_by_producer = {
+        transaction.producer_id: transaction for transaction in partition.open_transactions
+    }
+    first_offsets = {
+        transaction.producer_id: transaction.first_offset
+        for transaction in open_by_producer.values()
+    }
     for aborted in (transaction for extent in tail for transaction in extent.aborted):
         if aborted.first_offset < offset <= aborted.last_offset:
-            starts[aborted.producer_id] = aborted.first_offset
-    epochs = {
-        producer_id: transaction.producer_epoch for producer_id, transaction in opened.items()
+            first_offsets[aborted.producer_id] = aborted.first_offset
+    producer_epochs = {
+        producer_id: transaction.producer_epoch
+        for producer_id, transaction in open_by_producer.items()
     }
     del partition.open_transactions[:]
-    for producer_id, first_offset in starts.items():
+    for producer_id, first_offset in first_offsets.items():
         if first_offset < offset:
             partition.open_transactions.add(
                 producer_id=producer_id,
-                producer_epoch=epochs.get(producer_id, 0),
+                producer_epoch=producer_epochs.get(producer_id, 0),
                 first_offset=first_offset,
             )
     del partition.extents[bisect_right(partition.extents, offset, key=_get_end_offset) :]

@@ -9,6 +9,10 @@ collects extents into objects. A *whole* upload replaces all extents of a compac
 *refill*, a leader whose log is shorter than the archive copies the missing records from the archive
 before it serves. `Work` runs a long function in slices, so that the function does not block the
 event loop.
+
+In a requested `Range`, `archived_offset` is the end of what the archive has, and `to_offset` is the
+end of the upload. `from_offset` lies below `archived_offset` if archived extents are to be
+replaced. `run_lookup` repeats a read of the log that has to wait, for example for a repair.
 """
 
 from __future__ import annotations
@@ -78,8 +82,8 @@ class Uploader:
     """Serves one upload at a time, with at most four objects in memory.
 
     `new_key` returns a new key for the objects of a generation. `check_store` raises ArchiveError
-    unless this broker sees the same archive as the coordinator. `refill` is
-    `Refills.begin_late_refill`.
+    unless this broker sees the same archive as the coordinator. `refill` begins a refill of a
+    partition, and returns False if the partition cannot be refilled.
     """
 
     def __init__(
@@ -132,6 +136,10 @@ class Uploader:
         return partition
 
     def _read_offsets(self, request: pb.ReadOffsets) -> pb.Offsets:
+        """Report the offsets of the requested partitions.
+
+        A high watermark of -1 means that this broker cannot report it.
+        """
         offsets = pb.Offsets()
         for topic in request.topics:
             for index, leader_epoch in paced(zip(topic.indexes, topic.leader_epochs, strict=True)):
@@ -241,6 +249,10 @@ class Uploader:
         packers: _PackersByExtentSize,
         ends_ms: int,
     ) -> pb.RangeResult:
+        """Check that the log continues the archive, and upload the range.
+
+        If the two have diverged, report the offset instead.
+        """
         try:
             if wanted.is_whole and _has_lost_archived_records(log, wanted):
                 return pb.RangeResult(error="its leader has lost records that the archive has")
@@ -252,13 +264,15 @@ class Uploader:
                 offset = await first_difference(self._store, self._reader, log, last)
                 partition.serving.check_leader(wanted.leader_epoch)
             if offset is not None:
-                opened = await run_lookup(
+                open_transactions = await run_lookup(
                     partial(_transactions_open_at, log, offset), REPAIR_WAIT_MS
                 )
-                return pb.RangeResult(diverged_offset=offset, partition=opened.SerializeToString())
+                return pb.RangeResult(
+                    diverged_offset=offset, partition=open_transactions.SerializeToString()
+                )
             try:
                 uploaded = await self._upload_range(log, wanted, packers, ends_ms)
-            except DecodeError:  # slices contradict each other
+            except DecodeError:  # the log's slices contradict each other, so report possible damage
                 log.damage.suspect(wanted.from_offset, wanted.to_offset)
                 raise
         except ProtocolError as error:
@@ -270,15 +284,19 @@ class Uploader:
     async def _upload_range(
         self, log: Log, wanted: pb.Range, packers: _PackersByExtentSize, ends_ms: int
     ) -> ArchivedPartition:
+        """Upload the range extent by extent, and return the new extents.
+
+        Unless the upload is whole, it may end early once `ends_ms` has passed.
+        """
         began_ms, segments = self._clock.now_ms(), [*log.segments] if wanted.is_whole else []
         offset = wanted.from_offset if _may_upload_again(log, wanted) else wanted.archived_offset
         # If records were deleted before their upload, they may have included markers. The archive's
         # list of open transactions is then unreliable, and is ignored.
         start_offset = log.log_start_offset
         has_gap = start_offset > wanted.archived_offset
-        known = ArchivedPartition.FromString(b"" if has_gap else wanted.open_transactions)
+        archived_state = ArchivedPartition.FromString(b"" if has_gap else wanted.open_transactions)
         known_offset = 0 if wanted.is_whole else wanted.archived_offset
-        scanner = ExtentScanner(offset, known_offset, known.open_transactions)
+        scanner = ExtentScanner(offset, known_offset, archived_state.open_transactions)
         # The log can be truncated only in another leader epoch, so checking the epoch also detects
         # a truncation.
         check_leader = partial(
@@ -424,14 +442,14 @@ def _diverged_offset(log: Log, wanted: pb.Range) -> int | None:
         return None
     if wanted.archived_offset <= log.log_start_offset:
         return None
-    found = log.epochs.end_offset_for(wanted.archived_leader_epoch, log.log_end_offset)
-    if found is None:
+    epoch_and_end = log.epochs.end_offset_for(wanted.archived_leader_epoch, log.log_end_offset)
+    if epoch_and_end is None:
         raise ProtocolError(
             ErrorCode.UNKNOWN_LEADER_EPOCH,
             f"the archive has leader epoch {wanted.archived_leader_epoch}, which the cluster has "
             "not reached",
         )
-    leader_epoch, end_offset = found
+    leader_epoch, end_offset = epoch_and_end
     if leader_epoch == wanted.archived_leader_epoch and end_offset >= wanted.archived_offset:
         return None
     return max(min(end_offset, wanted.archived_offset - 1), log.log_start_offset)

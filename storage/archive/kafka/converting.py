@@ -9,6 +9,8 @@ an object of the archive.
 The conversion reads with blocking calls, so it runs in the command's process and never in a broker.
 Memory holds two objects of the archive, the list of extents, the committed offsets, and the
 transactional ids of one partition.
+
+An `ExtentScanner` describes batches as extents, and a `Packer` stores their bytes in objects.
 """
 
 from __future__ import annotations
@@ -124,6 +126,10 @@ async def write_restore_point(
 
 
 async def _next_generation(store: Store, cluster_id: str) -> int:
+    """Return the sequence number of the new manifest.
+
+    A conversion may be repeated, but raises Unconvertible if an Ottla cluster uses the id.
+    """
     latest = await manifests.latest_manifest(store, cluster_id)
     if latest and [point.name for point in latest.manifest.points] == [RESTORE_POINT_NAME]:
         return latest.manifest.generation + 1
@@ -251,6 +257,7 @@ class _TopicWriter:
         if partition.end_offset < replica.tail.end_offset:
             await self._pack(scanner, [_empty_batch(replica.tail.end_offset - 1)])
         await self._pack(scanner, self._commit_markers(replica.key, partition))
+        # Store long lists of extents outside the manifest, which keeps the manifest small.
         await move_to_pages(partition, self._packer)
         if partition.open_transactions:
             self._add_finding("Open transactions, which are aborted", name)
@@ -287,6 +294,9 @@ class _TopicWriter:
             yield data, header
 
     def _commit_markers(self, key: PartitionKey, partition: Partition) -> list[Batch]:
+        """Return COMMIT markers for the open transactions that Kafka's coordinator had decided to
+        commit.
+        """
         decided = self._transactions.commits.get(key, {})
         markers: list[Batch] = []
         for transaction in partition.open_transactions:
@@ -338,6 +348,7 @@ class _TopicWriter:
             self._on_progress(min(self._done_bytes, self._total_bytes), self._total_bytes)
 
     def _add_finding(self, what: str, where: str) -> None:
+        """Record that the note `what` applies to the partition `where`."""
         self._findings.setdefault(what, []).append(where)
 
 

@@ -107,6 +107,7 @@ class CommittedOffsets:
                 pending.setdefault(header.producer_id, {}) if header.is_transactional else latest
             )
             for record in iter_records(data, 0, header):
+                # Keys of the versions 0 and 1 belong to committed offsets.
                 if record.key and peek_version(record.key) in (0, 1):
                     key, _ = decode_versioned(OffsetCommitKey, record.key)
                     target[_OffsetKey(key.group, key.topic, key.partition)] = _OffsetRecord(

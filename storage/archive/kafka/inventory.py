@@ -87,20 +87,22 @@ class KafkaInventory:
     ) -> list[KafkaTopic]:
         topics = []
         ids = {state.name: topic_id for topic_id, state in metadata.topics.items()}
-        unknown = {
+        unknown_replicas = {
             replica
             for name, replicas in replicas_by_topic.items()
             for replica in replicas
             if name not in ids or replica.topic_id not in (None, ids[name])
         }
-        if unknown:
-            paths = format_names([str(replica.path) for replica in unknown])
+        if unknown_replicas:
+            paths = format_names([str(replica.path) for replica in unknown_replicas])
             self._notes.append(f"Folders of topics that Kafka's metadata does not have: {paths}.")
         defaults = metadata.configs.get((BROKER, ""), {})
         for name, topic_id in sorted(ids.items()):
             if name not in SKIPPED_TOPICS:
                 replicas = [
-                    replica for replica in replicas_by_topic.get(name, ()) if replica not in unknown
+                    replica
+                    for replica in replicas_by_topic.get(name, ())
+                    if replica not in unknown_replicas
                 ]
                 settings = metadata.configs.get((TOPIC, name), {})
                 if "cleanup.policy" not in settings and "log.cleanup.policy" in defaults:

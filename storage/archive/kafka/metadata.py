@@ -55,6 +55,8 @@ class TopicState:
 
 
 class _FieldReader:
+    """Reads the fields of a flexible message in order. `fixed` takes a format of `struct`."""
+
     def __init__(self, data: bytes) -> None:
         self._data = data
         self._position = 0
@@ -82,11 +84,11 @@ class _FieldReader:
         return [self.fixed("i") for _ in range(self.varint() - 1)]
 
     def tags(self) -> dict[int, _FieldReader]:
-        found = {}
+        readers_by_tag = {}
         for _ in range(self.varint()):
             tag, start, self._position = read_tag(self._data, self._position)
-            found[tag] = _FieldReader(self._data[start : self._position])
-        return found
+            readers_by_tag[tag] = _FieldReader(self._data[start : self._position])
+        return readers_by_tag
 
 
 class Metadata:
@@ -103,6 +105,7 @@ class Metadata:
         self._transaction: list[tuple[int, int, _FieldReader]] | None = None
 
     def replay(self, value: bytes) -> None:
+        """Apply one record. The records of a transaction are applied when the transaction ends."""
         reader = _FieldReader(value)
         _, kind, version = reader.varint(), reader.varint(), reader.varint()
         if kind in (_BEGIN_TRANSACTION, _END_TRANSACTION, _ABORT_TRANSACTION):
@@ -168,6 +171,7 @@ class Metadata:
         for tag, name in ((0, "isr"), (2, "replicas"), (6, "elr"), (7, "last_known_elr")):
             if tag in tags:
                 setattr(state, name, tags[tag].numbers())
+        # Tag 1 is the new leader.
         if 1 in tags and tags[1].fixed("i") != _NO_LEADER_CHANGE:
             state.leader_epoch += 1
 
@@ -183,6 +187,7 @@ class Metadata:
         values = self.quotas.setdefault(frozenset(part[:2] for part in parts), {})
         name = read.text()
         values[name] = read.fixed("d")
+        # The last field says whether the quota is removed.
         if read.fixed("?"):
             del values[name]
 
@@ -219,9 +224,11 @@ def _iter_record_values(replica: Replica) -> Iterator[bytes]:
     offset = int(snapshots[-1].name[:20]) if snapshots else 0
     if replica.first_offset > offset:
         raise DecodeError(f"no snapshot has the records before offset {replica.first_offset}")
-    old = ((data, header, 0) for file in snapshots[-1:] for data, header, _ in read_file(file))
-    new = ((data, header, offset) for data, header in replica.batches(offset))
-    for data, header, first in chain(old, new):
+    snapshot_batches = (
+        (data, header, 0) for file in snapshots[-1:] for data, header, _ in read_file(file)
+    )
+    log_batches = ((data, header, offset) for data, header in replica.batches(offset))
+    for data, header, first in chain(snapshot_batches, log_batches):
         if not header.is_control:
             for record in iter_records(data, 0, header):
                 if record.offset >= first and record.value:

@@ -63,11 +63,13 @@ class Replica:
     def leader_epoch_max(self) -> int:
         """The highest leader epoch, including the epochs of leaders that wrote nothing."""
         file = self.path / "leader-epoch-checkpoint"
+        # The file has a version and a count, and then pairs of epoch and offset.
         words = file.read_bytes().split()[2::2] if file.exists() else []
         return max((int(word) for word in words if word.isdigit()), default=0)
 
     @cached_property
     def tail(self) -> LogTail:
+        """The end of the log's valid batches."""
         if self._is_swapping:
             raise Unconvertible(
                 f"Kafka stopped while it compacted {self.path}; start it and stop it cleanly"
@@ -221,12 +223,14 @@ def choose_source(replicas: Sequence[Replica], *, is_tiered: bool = False) -> Pa
         if replica.tail.leader_epoch is None and replica.tail.end_offset > best.tail.end_offset:
             best = replica
     end = best.tail.end_offset
-    deleted = max(replica.directory.start_offsets.get(key, 0) for replica in replicas)
-    local = best.first_offset if is_tiered else max(replica.first_offset for replica in replicas)
-    committed = max(replica.directory.high_watermarks.get(key, 0) for replica in replicas)
+    deleted_below = max(replica.directory.start_offsets.get(key, 0) for replica in replicas)
+    local_start_offset = (
+        best.first_offset if is_tiered else max(replica.first_offset for replica in replicas)
+    )
+    high_watermark = max(replica.directory.high_watermarks.get(key, 0) for replica in replicas)
     return PartitionSource(
         best,
-        start_offset=min(max(deleted, local), end),
-        remote_only_offset_count=max(local - deleted, 0) if is_tiered else 0,
-        lost_offset_count=max(committed - end, 0),
+        start_offset=min(max(deleted_below, local_start_offset), end),
+        remote_only_offset_count=max(local_start_offset - deleted_below, 0) if is_tiered else 0,
+        lost_offset_count=max(high_watermark - end, 0),
     )
