@@ -116,6 +116,11 @@ class LastingRefusals:
             )
 
     def _remedy_steps(self) -> Iterator[Step]:
+        """Yield the advice for the operator.
+
+        A broker has a *verdict* if it has lost contact with the controller, and has asked the other
+        brokers whether it may still serve.
+        """
         confirmation, node_id = self._services.confirmation, self._services.node_id
         if confirmation is None or confirmation.current_verdict is None:
             yield manual_step(Action.WAIT, "resolve the other findings of the doctor first")
@@ -132,6 +137,10 @@ class LastingRefusals:
         return self._services.clock.now_ms()
 
     def _partition_of(self, api_key: ApiKey, subject: ErrorSubject) -> PartitionMetadata | None:
+        """Return the partition that an error concerns.
+
+        For a group or a transactional id, it is the partition of its coordinator.
+        """
         services = self._services
         match subject:
             case (str(name), int(index)):

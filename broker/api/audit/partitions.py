@@ -82,7 +82,7 @@ def leaves(
 def split_by_error(
     part: Any, found: Sequence[Leaf]
 ) -> Iterator[tuple[int, Any, tuple[LeafPartition, ...]]]:
-    """Group the leaves in `part_leaves` by error code, and yield a tuple for each group: the error
+    """Group the leaves in `found` by error code, and yield a tuple for each group: the error
     code, a copy of `part` with only these leaves, and their (topic, partition) pairs.
 
     A group is split after `ITEMS_MAX` leaves, because the summary in an audit line truncates longer

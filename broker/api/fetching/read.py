@@ -95,12 +95,12 @@ def diverging_epoch(
     """
     if requested.last_fetched_epoch < 0:
         return None
-    found = partition.consumer_view.offset_for_leader_epoch(
+    epoch_end = partition.consumer_view.offset_for_leader_epoch(
         requested.last_fetched_epoch, may_follow=may_follow
     )
-    if found is None or requested.fetch_offset < partition.consumer_view.start_offset:
+    if epoch_end is None or requested.fetch_offset < partition.consumer_view.start_offset:
         raise ProtocolError(ErrorCode.OFFSET_OUT_OF_RANGE)
-    leader_epoch, end_offset = found
+    leader_epoch, end_offset = epoch_end
     if leader_epoch == requested.last_fetched_epoch and requested.fetch_offset <= end_offset:
         return None
     return EpochEndOffset(leader_epoch, end_offset)

@@ -56,7 +56,9 @@ PARTITIONS_MAX: Final = 200_000
 _MEMORY_BYTES_PER_PARTITION: Final = 700
 _EPOCH_MAX: Final = 2**31 - 1
 FINAL_EPOCH: Final = -1
+"""The session epoch of a request that uses no session."""
 INITIAL_EPOCH: Final = 0
+"""The session epoch of a request that asks for a new session."""
 _get_partition_bytes: Final = itemgetter(1)
 
 
@@ -80,10 +82,10 @@ class FetchContext(NamedTuple):
         `size` is the bytes of its records. If `offsets` is None, as after an error, both this
         response and the next include the partition.
         """
-        known, partition.known = partition.known, offsets
+        previous_offsets, partition.known = partition.known, offsets
         if size > 0:
             self.session.move_to_end_of_order(partition)
-        return self.is_full or size > 0 or offsets is None or offsets != known
+        return self.is_full or size > 0 or offsets is None or offsets != previous_offsets
 
 
 class FetchSessionCache:
@@ -101,6 +103,8 @@ class FetchSessionCache:
         self._history = FetchHistory(now_ms)
         self._random = source
         self._sessions_max = sessions_max
+        # Counts the partitions in all open sessions by owner, and limits each owner's share.
+        # `budget` is the node's memory budget, which may lower the limit.
         self._partitions = FairShareBudget(
             budget.item_limit_for(BufferKind.SESSIONS, _MEMORY_BYTES_PER_PARTITION, partitions_max)
         )
@@ -175,7 +179,7 @@ class FetchSessionCache:
         partitions: Iterable[FetchedPartition],
         forgotten: Iterable[PartitionKey],
     ) -> None:
-        """Add, move and remove the partitions that an incremental request names."""
+        """Add, reposition and remove the partitions that an incremental request names."""
         has_grown = False
         # `paced` lets other requests run, which may close the session.
         for requested in paced(partitions):
@@ -186,6 +190,7 @@ class FetchSessionCache:
             if key in session.partitions and not session.is_closed:
                 self._partitions.add(session.owner, -1)
             session.forget(key)
+        # `allows(owner, 0)` is False if the owner already exceeds its share.
         if not session.partitions or (has_grown and not self._partitions.allows(session.owner, 0)):
             # This request is still served. Its response tells the client to start a new session.
             self._remove(session)
@@ -206,13 +211,15 @@ class FetchSessionCache:
             session = self._open_implicit(client, codec, committed_only, now_ms)
         session.used_ms = now_ms
         self._open.move_to_end(session)
-        before = len(session.partitions)
-        added = sum(map(len, map(_get_partition_bytes, topics))) // codec.partition_size - before
-        while added > 0 and not self._partitions.allows(session.owner, added):
+        count_before = len(session.partitions)
+        added_count = (
+            sum(map(len, map(_get_partition_bytes, topics))) // codec.partition_size - count_before
+        )
+        while added_count > 0 and not self._partitions.allows(session.owner, added_count):
             if not self._evict_unused(now_ms):
                 return None
         is_complete = session.update(topics)
-        if growth := len(session.partitions) - before:
+        if growth := len(session.partitions) - count_before:
             self._partitions.add(session.owner, growth)
             if growth > 0 and not self._partitions.allows(session.owner, 0):
                 # An unfinished update has not removed the old partitions, so it can exceed the
@@ -224,6 +231,9 @@ class FetchSessionCache:
     def _open_implicit(
         self, client: Session, codec: Codec, committed_only: bool, now_ms: int
     ) -> ImplicitSession:
+        """Replace the connection's implicit session by a new one, which closes with the
+        connection.
+        """
         if client not in self._implicit:
             closed = asyncio.get_running_loop().create_future()
             closed.add_done_callback(lambda _: self._close(self._implicit.pop(client)))
@@ -241,10 +251,10 @@ class FetchSessionCache:
 
     def by_fetcher(self) -> dict[FetcherKey, list[FetchSession]]:
         """Return the sessions of each client, for `silent_ms`."""
-        found: dict[FetcherKey, list[FetchSession]] = {}
+        sessions_by_fetcher: dict[FetcherKey, list[FetchSession]] = {}
         for session in paced([*self._all_sessions]):
-            found.setdefault(session.fetcher, []).append(session)
-        return found
+            sessions_by_fetcher.setdefault(session.fetcher, []).append(session)
+        return sessions_by_fetcher
 
     def silent_ms(
         self,
@@ -255,6 +265,9 @@ class FetchSessionCache:
     ) -> int:
         """Return a lower bound for how long a client with these sessions has fetched none of
         `keys`.
+
+        `sessions` are the client's sessions from `by_fetcher`. A fetch that still waits counts as a
+        fetch at `now_ms`.
         """
         times_ms = [
             now_ms if session.waiters else session.used_ms
@@ -287,6 +300,10 @@ class FetchSessionCache:
         self._close(self._sessions.get(session_id))
 
     def _maybe_cache(self, session: FetchSession, now_ms: int) -> None:
+        """Open the session and assign its id, if there is space.
+
+        Otherwise it serves only this request.
+        """
         count, owner = len(session.partitions), session.owner
         if not count or not self._maybe_evict(count, now_ms, owner):
             return
@@ -299,6 +316,10 @@ class FetchSessionCache:
         self._partitions.add(owner, count)
 
     def _maybe_evict(self, partition_count: int, now_ms: int, owner: str) -> bool:
+        """Close other sessions until a new one with this many partitions fits.
+
+        Return whether it fits.
+        """
         while True:
             fits = self._partitions.allows(owner, partition_count)
             if fits and len(self._sessions) < self._sessions_max:
@@ -310,6 +331,10 @@ class FetchSessionCache:
             self.close(displaced)
 
     def _evict_unused(self, now_ms: int) -> bool:
+        """Close the least recently used session if it was unused long enough.
+
+        Return whether it was.
+        """
         oldest = next(iter(self._open), None)
         if oldest is None or now_ms - oldest.used_ms < self._eviction_ms:
             return False
@@ -322,6 +347,10 @@ class FetchSessionCache:
             session.maybe_release()
 
     def _remove(self, session: FetchSession) -> None:
+        """Mark the session as closed and stop counting it.
+
+        Unlike `_close`, this keeps its partitions.
+        """
         if not session.is_closed:
             del self._open[session]
             self._sessions.pop(session.session_id, None)

@@ -92,6 +92,7 @@ class Codec:
         )
         self._encode_topic: Callable[[Any], bytes] = bytes if self.by_topic_id else fields.text
         replica_id = "" if version >= _NO_REPLICA_ID_VERSION else "4x"
+        # The fields before the topics: replica id, limits as raw bytes, session id and epoch.
         self._start = Struct(f">{replica_id}{_REQUEST_LIMITS_STRUCT.size}sii")
         partition = _FLEXIBLE_PARTITION if is_flexible else _CLASSIC_PARTITION
         self.partition_size = partition.size
@@ -135,6 +136,9 @@ class Codec:
         return topics, at
 
     def _decode_options(self, limits: bytes, trailer: bytes) -> Options:
+        """Decode the options from the bytes before the session id (`limits`) and after the topics
+        (`trailer`).
+        """
         if len(trailer) > _TRAILER_BYTES_MAX:
             raise ValueError("too many forgotten partitions")
         topics, at = self._decode_topics(trailer, 0, _PARTITION_INDEX_STRUCT.size, self._indexes)
@@ -152,6 +156,7 @@ class Codec:
     def encode_partition(
         self, index: int, offsets: Offsets, records: bytes, committed_only: bool
     ) -> bytes:
+        """Return the response entry of one partition that has no error."""
         start = _OFFSETS.pack(index, *offsets) + self._before_records[committed_only]
         return b"".join((start, self._fields.count(len(records)), records, self._fields.no_tags))
 

@@ -50,6 +50,7 @@ class Handshake:
     task: asyncio.Future[Any]
 
     def displace(self) -> None:
+        """Abort the handshake, so that another client can connect."""
         # Cancel in the next loop iteration. A task that is cancelled before its first step never
         # runs the code that closes its socket.
         self.task.get_loop().call_soon(self.task.cancel)
@@ -137,6 +138,7 @@ class Acceptor:
                 listening.close()
 
     async def _accept(self, listening: socket.socket) -> None:
+        # Unlike `sock_accept`, this accepts many connections in one iteration of the loop.
         backlog = BacklogAcceptor(listening)
         has_failed = False
         while True:
@@ -173,6 +175,7 @@ class Acceptor:
                 await asyncio.sleep(0)
 
     def _track_handshake(self, handshake: Handshake, address: str | None) -> None:
+        """Count the handshake for `address`, or stop counting it if `address` is None."""
         if self._has_handshakes:
             self._descriptors.note_handshake(handshake, address)
         if address is None:
@@ -187,6 +190,7 @@ class Acceptor:
     async def _run_handshake(
         self, handshake: Handshake, client: socket.socket, peer: Address
     ) -> None:
+        """Read the PROXY header and do the TLS handshake, as far as the listener uses them."""
         loop = asyncio.get_running_loop()
         seconds_left = HANDSHAKE_SECONDS_MAX
         try:

@@ -91,8 +91,10 @@ class AccessControl:
         return with_refusals(reply, refusals)
 
     def _topic_name(self, topic_id: Uuid) -> str | None:
+        """Return the name of a topic id, or None if the id is unknown."""
         topic = self._services.metadata.state.topics.get(topic_id)
         if topic is None:
+            # A long request pauses to let other tasks run, and the topic may be created meanwhile.
             register_check_after_pauses(self._check_topics_still_unknown, topic_id)
             return None
         return topic.name

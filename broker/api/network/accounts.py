@@ -35,6 +35,7 @@ class NodeAccount:
         self.bytes = 0
         self.waits = 0
         """How often a connection found no capacity."""
+        # The callbacks that wait for capacity, oldest first.
         self.waiting: deque[Callable[[], None]] = deque()
         self._owners: WeakValueDictionary[str, OwnerAccount] = WeakValueDictionary()
 
@@ -109,6 +110,10 @@ class OwnerAccount:
         return self._node.has_capacity() or self._fits_guaranteed_share(0)
 
     def try_reserve_bytes(self, count: int) -> bool:
+        """Reserve `count` bytes for a large frame.
+
+        Returns False if the owner or the node lacks capacity.
+        """
         node = self._node
         if self._fits_guaranteed_share(count):
             node.bytes += count
@@ -139,6 +144,7 @@ class OwnerAccount:
         self.release_bytes(request_bytes)
 
     def call_when_capacity(self, callback: Callable[[], None]) -> None:
+        """Call `callback` once, when the owner or the node may have capacity again."""
         self._waiting.append(callback)
         if self._is_queued:
             self._node.waits += 1
@@ -147,6 +153,7 @@ class OwnerAccount:
             self._node.call_when_capacity(self._on_node_capacity)
 
     def _fits_guaranteed_share(self, count: int) -> bool:
+        """Return whether the owner stays within its guaranteed share with `count` more bytes."""
         return (
             self._requests < self._node.requests_max // GUARANTEED_SHARE_DIVISOR
             and self._bytes + count < self._node.bytes_max // GUARANTEED_SHARE_DIVISOR
@@ -154,7 +161,8 @@ class OwnerAccount:
         )
 
     def _exceeds_share(self, count: int) -> bool:
-        """Return whether `count` more bytes would exceed this owner's share.
+        """Return whether `count` more bytes would make this owner use over twice as many bytes as
+        stay free.
 
         An owner that has almost nothing in flight may send a frame of any size.
         """

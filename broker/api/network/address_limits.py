@@ -44,7 +44,9 @@ class AddressLimits:
                 self._by_address[address] = limit
             else:
                 self._by_name[host] = limit
-        self._addresses = {n: found for n, found in self._addresses.items() if n in self._by_name}
+        self._addresses = {
+            n: addresses for n, addresses in self._addresses.items() if n in self._by_name
+        }
         self._changed.set()
 
     def limit_of(self, peer: str) -> int | None:
@@ -54,8 +56,10 @@ class AddressLimits:
         address = _canonical_address(peer) or peer
         if address in self._by_address:
             return self._by_address[address]
-        named = (name for name, found in self._addresses.items() if address in found)
-        return max((self._by_name[name] for name in named), default=None)
+        matching_names = (
+            name for name, addresses in self._addresses.items() if address in addresses
+        )
+        return max((self._by_name[name] for name in matching_names), default=None)
 
     async def run(self) -> None:
         """Keep the addresses of the names current until cancelled."""
@@ -74,7 +78,7 @@ class AddressLimits:
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout(LOOK_UP_SECONDS_MAX):
-                found = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+                address_infos = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
             if name in self._by_name and name not in self._addresses:
                 self._addresses[name] = []
@@ -86,7 +90,7 @@ class AddressLimits:
                 )
         else:
             if name in self._by_name:
-                hosts = [str(host) for *_, (host, *_) in found]
+                hosts = [str(host) for *_, (host, *_) in address_infos]
                 self._addresses[name] = [_canonical_address(host) or "" for host in hosts]
 
 

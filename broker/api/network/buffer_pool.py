@@ -48,6 +48,7 @@ class BufferPool:
         self._release_spare()
 
     def allocate_spare_buffer(self) -> memoryview:
+        """Set `spare` to a buffer for the next read, and return it."""
         if self._lent_count >= self._used_max:
             self.spare = memoryview(bytearray(SMALL_BUFFER_BYTES))
         else:

@@ -28,6 +28,7 @@ class LoopTimeByClient:
 
     def __init__(self) -> None:
         self._used_ns: dict[ClientKey, int] = {}
+        # Returns the sessions of the open connections. The default returns none.
         self.open_sessions: Callable[[], Iterable[Session]] = tuple
 
     def collect(self, session: Session) -> None:
@@ -42,6 +43,7 @@ class LoopTimeByClient:
         self._used_ns[client] = self._used_ns.get(client, 0) + round(seconds * 1e9)
 
     def busiest(self, count: int) -> dict[ClientKey, int]:
+        """Return the nanoseconds of the `count` clients that have used the most time."""
         for session in self.open_sessions():
             if session.used_ns:
                 self.collect(session)

@@ -156,7 +156,7 @@ class Connection(asyncio.BufferedProtocol):
         self._is_admitted = False
         self._on_closed: Callable[[], None] | None = None
         self.quiet_since_ms: int | None = None
-        """Since when the connection has received nothing.
+        """The time since which the connection has received nothing.
 
         The server's periodic check for idle connections sets this time, and every read resets it to
         None.
@@ -184,6 +184,7 @@ class Connection(asyncio.BufferedProtocol):
             return
         self._is_admitted = True
         self._host.socket_buffers.add(transport)
+        # Abort the connection if the client's certificate is revoked later.
         end_when_revoked(transport, self.abort)
         self._send_buffer.open(transport, self._on_send_failure)
         if self._principal_rules is not None and not self._is_ending:
@@ -205,6 +206,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         self.quiet_since_ms = None
+        # A read that does not fill the buffer has emptied the socket.
         is_drained = self._frames.received(nbytes)
         self._serve()
         if is_drained and not self._session.uses_tls:
@@ -218,6 +220,7 @@ class Connection(asyncio.BufferedProtocol):
         read from a fast peer up to 32 times in a row, and delay other connections.
         """
         if self._account.large_frame_bytes and not self._session.uses_tls:
+            # The bytes of a large frame are only copied, so they count less.
             nbytes //= PLAINTEXT_READ_BYTES_MAX // READ_BYTES_PER_LOOP_ITERATION
         self._received_bytes += nbytes
         if self._received_bytes >= READ_BYTES_PER_LOOP_ITERATION:
@@ -252,6 +255,7 @@ class Connection(asyncio.BufferedProtocol):
         self._account.discard_frames()
         self._responses.discard()
         self._session.close()
+        # Add the session's use of the event loop to the statistics of busy clients.
         client_times.collect(self._session)
         self._mute.cancel()
         if self._login is not None:
@@ -284,8 +288,8 @@ class Connection(asyncio.BufferedProtocol):
     def _has_client_disconnected(self) -> bool:
         if self._transport is None or self._transport.is_closing():
             return True
-        connected = self._transport.get_extra_info("socket")
-        return connected is not None and has_peer_closed(connected)
+        client_socket = self._transport.get_extra_info("socket")
+        return client_socket is not None and has_peer_closed(client_socket)
 
     def memory_bytes(self) -> int:
         """Estimate the memory of the requests and responses, in this process and in the kernel."""
@@ -382,7 +386,8 @@ class Connection(asyncio.BufferedProtocol):
         self._session.used_ns += perf_counter_ns() - begun_ns
 
     def _serve_buffered_frames(self) -> None:
-        ends_ms, login = None, self._login
+        """Run one round, for about TURN_MS at most, and then decide whether to keep reading."""
+        round_deadline_ms, login = None, self._login
         while self._has_capacity():
             frame = self._frames.next_frame()
             if frame is None:
@@ -397,8 +402,8 @@ class Connection(asyncio.BufferedProtocol):
                 self._send_buffer.flush()
                 return
             now_ms = self._host.clock.now_ms()
-            ends_ms = ends_ms or now_ms + TURN_MS
-            if now_ms >= ends_ms:
+            round_deadline_ms = round_deadline_ms or now_ms + TURN_MS
+            if now_ms >= round_deadline_ms:
                 self._loop.call_soon(self._resume)
                 break
         self._send_buffer.flush()
@@ -417,8 +422,8 @@ class Connection(asyncio.BufferedProtocol):
             if self._is_ending:
                 return False
             exchange = self._dispatch(session, self._frames.view, start, end, direct=True)
-        elif (permitted := login.dispatch(start, end)) is not None:
-            exchange = permitted
+        elif (login_exchange := login.dispatch(start, end)) is not None:
+            exchange = login_exchange
         else:
             return False
         if exchange.throttle_ms:
@@ -440,6 +445,7 @@ class Connection(asyncio.BufferedProtocol):
         self.end(str(error) if is_expected else None)
 
     def _on_work_done(self, exchange: Exchange, _: asyncio.Future[None]) -> None:
+        """Continue after a request whose work took several turns of the event loop."""
         self._session.busy = None
         if exchange.throttle_ms:
             self._mute.extend(exchange.throttle_ms)
@@ -510,5 +516,6 @@ class Connection(asyncio.BufferedProtocol):
         self._host.client_log.warning(self._session.host, self._session, what)
 
     def _maybe_close(self) -> None:
+        """Close the connection if no request waits and all responses are sent."""
         if self._transport is not None and self.is_idle and not self._transport.is_closing():
             self._transport.close()

@@ -82,17 +82,21 @@ class ConnectionAccount:
         frames = self._frames
         if frames.pending_bytes:
             self.request_socket_buffers(transport)
-        wanted = frames.required_buffer_bytes()
-        if wanted:
+        buffer_bytes = frames.required_buffer_bytes()
+        if buffer_bytes:
             is_guest = self._login is not None and self._login.is_guest
             account = self._host.guests.of(self._session.host) if is_guest else self.owner
+            # `budget` is the node's memory budget. If it has a limit, the decoded objects count
+            # too.
             is_unlimited = budget.limit_bytes == UNLIMITED
-            counted = wanted if is_unlimited else self._memory_for(wanted, is_guest=is_guest)
-            if not account.try_reserve_bytes(counted):
+            reserved_bytes = (
+                buffer_bytes if is_unlimited else self._memory_for(buffer_bytes, is_guest=is_guest)
+            )
+            if not account.try_reserve_bytes(reserved_bytes):
                 self.wait_for_capacity(account)
                 return False
-            self.large_frame_bytes, self._large_frame_account = counted, account
-            frames.grow(wanted)
+            self.large_frame_bytes, self._large_frame_account = reserved_bytes, account
+            frames.grow(buffer_bytes)
         elif frames.compact():
             self._release_large_bytes()
         return True
@@ -108,6 +112,7 @@ class ConnectionAccount:
             self._host.socket_buffers.request_large_buffers(transport)
 
     def wait_for_capacity(self, account: OwnerAccount) -> None:
+        """Have `resume` called once `account` may have capacity again."""
         if not self._is_waiting:
             self._is_waiting = True
             account.call_when_capacity(self._on_capacity)

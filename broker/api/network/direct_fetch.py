@@ -90,7 +90,11 @@ class DirectRequests:
 
 
 class DirectFetch(Exchange):
-    """A Fetch that bypasses the generated codec. It waits for records until its deadline."""
+    """A Fetch that bypasses the generated codec. It waits for records until its deadline.
+
+    The instance subscribes to its fetch session as a waiter. It is *due* once its `max_wait_ms` has
+    expired, and then responds even without records.
+    """
 
     _fetch_session = FetchSession(by_topic_id=False)
     """The fetch session.
@@ -115,12 +119,14 @@ class DirectFetch(Exchange):
         if reader is None or reader.options is not options:
             reader = self.route.reader = Reader(services, self.route.context(0), options)
         elif checked.is_on:
+            # The checked mode verifies caches: compare the cached reader with a new one.
             computed = Reader(services, self.route.context(0), options)
             checked.compare(self.route.session, reader.limits(), computed.limits())
         self._shared, self._codec, self._reader = shared, codec, reader
         if (fetch_session := self._apply_to_session(request, len(body), now_ms)) is None:
             return False
         self._fetch_session = fetch_session
+        # If the client's login expires, the fetch must not wait beyond that time.
         self._wait_ms = reader.wait_ms(now_ms) if reader.expires else options.max_wait_ms
         fetch_session.waiters[self] = None
         self._is_due = self._wait_ms <= 0 or reader.min_bytes <= 0
@@ -128,6 +134,7 @@ class DirectFetch(Exchange):
             not fetch_session.changed and fetch_session.reader == reader.key and not self._is_due
         )
         if is_idle or not self._try_respond():
+            # This calls `expire` when the wait is over.
             services.deadlines.add(self, self._wait_ms)
         return True
 
@@ -148,21 +155,23 @@ class DirectFetch(Exchange):
             fetch_session = sessions.advance(session_id, session_epoch, codec.by_topic_id, now_ms)
         except ProtocolError:
             return None
-        added = []
+        new_partitions = []
         for topic, data in topics:
             for position in codec.positions(data):
                 if fetch_session.move(topic, position) is None:
-                    added.append(FetchedPartition.from_position(topic, position))
-        if added or options.forgotten:
-            sessions.update(fetch_session, added, options.forgotten)
+                    new_partitions.append(FetchedPartition.from_position(topic, position))
+        if new_partitions or options.forgotten:
+            sessions.update(fetch_session, new_partitions, options.forgotten)
         return fetch_session
 
     def wake(self, partition: FetchedPartition | None) -> None:
+        """Schedule another read, because `partition` has changed. None means any partition."""
         if self._bytes_by_partition and partition is not None:
             self._bytes_by_partition.pop(partition, None)
         self._shared.schedule(self)
 
     def expire(self) -> None:
+        """Schedule the response, because the wait for records is over."""
         self._is_due = True
         self._shared.schedule(self)
 
@@ -234,6 +243,7 @@ class DirectFetch(Exchange):
         The first value is None if the handler has to serve the fetch.
         """
         fetch_session, reader = self._fetch_session, self._reader
+        # `resolved.generation` changes whenever cached rights or quotas become stale.
         is_current = fetch_session.reader == reader.key and reader.generation == resolved.generation
         if not is_current or len(fetch_session.changed) > _CHANGED_PARTITIONS_MAX:
             return None, 0
@@ -241,6 +251,7 @@ class DirectFetch(Exchange):
         updates: _Updates = {}
         size = 0
         for partition in partitions:
+            # A partition is resolved if its replica and rights were looked up for this reader.
             is_resolved = partition.reader == reader.key and not reader.rack
             if (
                 replica := partition.replica if is_resolved else _resolve_replica(reader, partition)
@@ -248,12 +259,13 @@ class DirectFetch(Exchange):
                 return None, 0
             if checked.is_on:
                 checked.compare(partition.key, kept=True, computed=reader.may_read(replica.topic))
-            found = replica.consumer_view.read_recent(
+            recent_read = replica.consumer_view.read_recent(
                 partition, reader, min(partition.bytes_max, bytes_max - size)
             )
-            if found is None:
+            # None means that the recent batches in memory cannot serve this read.
+            if recent_read is None:
                 return None, 0
-            offsets, records = found
+            offsets, records = recent_read
             if records or not (fetch_session.includes_idle or offsets == partition.known):
                 updates[partition] = replica, offsets, records
                 size += len(records)
@@ -262,6 +274,10 @@ class DirectFetch(Exchange):
         return updates, size
 
     def _response(self, updates: _Updates, size: int) -> bytes | FetchResponse:
+        """Return the encoded response.
+
+        A client that exceeds its quota gets an empty response with a throttle time instead.
+        """
         fetch_session, committed_only = self._fetch_session, self._reader.committed_only
         if self._reader.quota_client is not None and (throttle_ms := self._reader.charge(size)):
             return FetchResponse(throttle_time_ms=throttle_ms, session_id=fetch_session.session_id)
@@ -284,6 +300,7 @@ class DirectFetch(Exchange):
         return throttle + cast(bytes, self.reply)[len(throttle) :]
 
     def _pass_to_handler(self) -> None:
+        """Let the Fetch handler finish this request, with the rest of its wait."""
         shared, fetch_session = self._shared, self._fetch_session
         left_ms = 0 if self._is_due else shared.services.deadlines.left_ms(self, self._wait_ms)
         reply = fetch.serve(

@@ -66,6 +66,7 @@ class DirectProduce(Exchange):
         if produce is None:
             return False
         if not produce.try_append_without_waiting():
+            # Append the rest in steps, between which other tasks of the event loop can run.
             self.reply = produce.continue_in_slices()
             self.is_done = self.has_response
         elif produce.acks:
@@ -117,18 +118,21 @@ class DirectProduce(Exchange):
         return shared.is_permitted(self.route, request)
 
     def _respond(self, produce: Produce) -> None:
+        """Complete the exchange with the results of its appended batches."""
         self._produce = None
         if produce.has_errors:
             self.complete(produce.response())
             return
         version = self.route.version
         parts: list[bytes] = []
-        for gap, batch in zip(self._bytes_before_batches, produce.batches, strict=True):
+        for bytes_before_batch, batch in zip(
+            self._bytes_before_batches, produce.batches, strict=True
+        ):
             appended = batch.appended
             result = _PARTITION_RESULT.pack(
                 appended.base_offset, appended.log_append_time_ms, appended.log_start_offset
             )
-            parts += (gap, result, _NO_ERRORS[version])
+            parts += (bytes_before_batch, result, _NO_ERRORS[version])
         parts.append(_FLEXIBLE_END if version >= _FLEXIBLE_VERSION else _CLASSIC_END)
         self.complete(b"".join(parts))
 
@@ -156,7 +160,7 @@ def _decode_batches(body: memoryview, at: int, version: int) -> tuple[list[Batch
     fields = FLEXIBLE if version >= _FLEXIBLE_VERSION else CLASSIC
     read_topic = read_topic_id if version >= _TOPIC_ID_VERSION else fields.read_text
     batches: list[Batch] = []
-    gaps, end = [], at
+    bytes_before_batches, end = [], at
     topic_count, at = fields.read_count(body, at)
     for _ in range(topic_count):
         topic, at = read_topic(body, at)
@@ -164,7 +168,7 @@ def _decode_batches(body: memoryview, at: int, version: int) -> tuple[list[Batch
         if not 0 < count <= BATCHES_AT_ONCE_MAX - len(batches):
             raise ValueError("no batches, or too many")
         for _ in range(count):
-            gaps.append(body[end : at + _INDEX.size].tobytes())
+            bytes_before_batches.append(body[end : at + _INDEX.size].tobytes())
             size, start = fields.read_count(body, at + _INDEX.size)
             end = start + size
             (index,) = _INDEX.unpack_from(body, at)
@@ -173,10 +177,14 @@ def _decode_batches(body: memoryview, at: int, version: int) -> tuple[list[Batch
         at = _skip_empty_tags(body, at, fields.no_tags)
     if not batches or _skip_empty_tags(body, at, fields.no_tags) != len(body):
         raise ValueError("no batches, or another length")
-    return batches, gaps
+    return batches, bytes_before_batches
 
 
 def _skip_empty_tags(body: memoryview, at: int, no_tags: bytes) -> int:
+    """Return the position after an empty list of tagged fields.
+
+    Raises ValueError if it is not empty.
+    """
     if no_tags and body[at]:
         raise ValueError("tagged fields")
     return at + len(no_tags)

@@ -68,7 +68,10 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 _API_AND_CORRELATION_ID_STRUCT: Final = Struct(">ii")
-"""The kind of a request is its API key and its version, as one number."""
+"""The first eight bytes of a request.
+
+The first number combines the API key and the version, and is called the request's *kind*.
+"""
 _FRAME_SIZE_STRUCT: Final = Struct(">i")
 SMALL_REQUEST_BYTES_MAX: Final = 4096
 """A larger request is served in slices, unless it consists of a few batches of records."""
@@ -150,6 +153,7 @@ class Dispatcher:
         if route is None or not route.matches(frame, start, end):
             route = self.router.resolve(session, kind, frame[start:end])
         elif checked.is_on:
+            # The checked mode verifies caches: compare the cached route with a new one.
             self.router.compare(route)
         body = frame[start + route.header_bytes : end]
         if direct and route.direct is not None:
@@ -175,6 +179,10 @@ class Dispatcher:
         return True
 
     def _serve_decoded(self, exchange: Exchange, body: memoryview) -> Exchange:
+        """Decode the request into a message and call its handler, in slices if necessary.
+
+        While `exchange.request` is None, the request is not decoded yet.
+        """
         route, context = exchange.route, exchange.context()
         entry, spec, version = route.api_entry, route.api_entry.spec, route.version
         if not spec.min_version <= version <= spec.max_version:
@@ -236,6 +244,7 @@ class Dispatcher:
         except Exception as error:
             return self.failure(exchange, error)
         if entry.is_command and isinstance(reply, Coroutine):
+            # Send no command to the controller once the client has disconnected.
             return run_while_client_waits(context.session.has_client_disconnected, reply)
         return reply
 
@@ -256,9 +265,14 @@ class Dispatcher:
         route, quotas = exchange.route, self._quotas
         if quotas is None or not route.has_quota:
             return
-        client, by_size = route.session.quota_client(route.client_id), route.api_entry.spec.quota
-        if by_size is not None and by_size in quotas.kinds:
-            exchange.throttle_ms = quotas.charge(by_size, client, route.header_bytes + body_bytes)
+        client, byte_quota_kind = (
+            route.session.quota_client(route.client_id),
+            route.api_entry.spec.quota,
+        )
+        if byte_quota_kind is not None and byte_quota_kind in quotas.kinds:
+            exchange.throttle_ms = quotas.charge(
+                byte_quota_kind, client, route.header_bytes + body_bytes
+            )
         if QuotaKind.REQUEST in quotas.kinds:
             # The request quota is a percentage of one thread's time. Here that is the time for
             # which the handler occupied the process's only event loop.
@@ -302,6 +316,7 @@ class Dispatcher:
             perf_counter_ns() - exchange.started_ns,
             exchange.route.api_entry.durations,
         )
+        # The histogram has one bucket for each power of two.
         durations.buckets[took_ns.bit_length()] += 1
         durations.total_ns += took_ns
         if exchange.reply.__class__ is not bytes:
@@ -315,8 +330,9 @@ class Dispatcher:
         return None
 
     def _encode_or_fail(self, exchange: Exchange, out: bytearray) -> list[ResponsePart] | None:
+        """Encode the response like `encode`. If that fails, encode an error response instead."""
         entry = exchange.route.api_entry
-        before = len(out)
+        size_before = len(out)
         try:
             parts = self._encode(exchange, out)
             if entry.has_error_code and exchange.reply.__class__ is entry.response_type:
@@ -326,16 +342,16 @@ class Dispatcher:
                     self.errors.note(entry.spec.api_key, code, key)
             return parts
         except Exception as error:
-            del out[before:]
+            del out[size_before:]
             try:
                 exchange.reply = self.failure(exchange, error)
                 return self._encode(exchange, out)
             except CloseConnection:
                 raise
-            except Exception as second:
-                del out[before:]
+            except Exception as second_error:
+                del out[size_before:]
                 name = exchange.route.api_entry.spec.api_key.name
-                raise CloseConnection(f"the response of {name} cannot be encoded") from second
+                raise CloseConnection(f"the response of {name} cannot be encoded") from second_error
 
     @staticmethod
     def _encode(exchange: Exchange, out: bytearray) -> list[ResponsePart] | None:
@@ -381,6 +397,8 @@ class _SlicedRequest:
     """A request that is decoded, authorized, handled, encoded and freed in slices.
 
     Each stage begins at once. Only a stage that pauses makes the reply an awaitable.
+
+    `Work.advance` runs one slice, and returns True if the work has finished.
     """
 
     __slots__ = ("_codec", "_context", "_dispatcher", "_exchange", "_size", "_task")
@@ -393,9 +411,14 @@ class _SlicedRequest:
         self._context = context
         self._size = size
         text_bytes_max = _TEXT_BYTES_MAX_BY_API.get(context.api_key, TEXT_BYTES_MAX)
+        # A codec that calls `pause` regularly, and counts the elements that it decodes.
         self._codec = Stepwise(pause, ELEMENTS_MAX, text_bytes_max)
 
     def start(self, body: memoryview) -> None:
+        """Run the first slice, and set the exchange's reply.
+
+        If the work pauses, the session is busy.
+        """
         exchange = self._exchange
         work = Work(partial(self._decode_and_handle, body))
         if work.advance():
@@ -445,6 +468,9 @@ class _SlicedRequest:
         return await self._finish(holder)
 
     def _respond(self, holder: _ReplyHolder) -> Reply[Response]:
+        """Return the reply of a handler that ran without a pause, arranging that a large response
+        is encoded in slices.
+        """
         spec = self._exchange.route.api_entry.spec
         if self._codec.elements <= _SMALL_RESPONSE_ELEMENTS_MAX and not (
             spec.always_runs_in_time_slices or spec.runs_in_time_slices_if
@@ -469,6 +495,7 @@ class _SlicedRequest:
         return work.result() if work.advance() else _await_work(work)
 
     def _on_done(self, holder: _ReplyHolder, response: asyncio.Future[Response]) -> None:
+        """Encode the result of the handler's future, and complete `response` with it."""
         if holder.reply.cancelled() or response.done():
             response.cancel()
             return
@@ -481,6 +508,7 @@ class _SlicedRequest:
             self._task.add_done_callback(lambda task: _complete_future(response, task.result))
 
     async def _finish(self, holder: _ReplyHolder) -> Response:
+        """Await the held reply, and encode the response in slices."""
         try:
             if isinstance(holder.reply, Coroutine):
                 holder.reply = await run_coroutine(holder.reply)
@@ -528,6 +556,7 @@ async def _await_work(work: Work[Response]) -> Response:
 
 
 def _complete_future(future: asyncio.Future[Response], result: Callable[[], Response]) -> None:
+    """Complete `future` with what `result` returns or raises, unless it is already done."""
     try:
         response = result()
         if not future.done():
@@ -547,11 +576,11 @@ def _append_parts(out: bytearray, parts: Iterable[Any]) -> tuple[list[ResponsePa
     for part in parts:
         if not isinstance(part, bytes | bytearray | memoryview):
             size += part.size
-            small = read_cached(part)
-            if small is None:
+            cached_bytes = read_cached(part)
+            if cached_bytes is None:
                 rest.append(part)
                 continue
-            part = small
+            part = cached_bytes
         else:
             size += len(part)
         if rest:

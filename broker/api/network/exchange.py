@@ -102,6 +102,7 @@ class Route:
         self.client_id = session.client_id
         self.header_bytes = len(header)
         self._header_end = header[CLIENT_ID_LENGTH_POSITION:].tobytes()
+        # A process-wide counter that changes when rights, quotas or log levels change.
         self._generation = resolved.generation
         is_flexible = (
             0 <= version < len(api_entry.flexible_response) and api_entry.flexible_response[version]
@@ -128,8 +129,8 @@ class Route:
         """Return whether this route is current, and the request in `frame[start:end]` has its
         header.
         """
-        found = frame[start + CLIENT_ID_LENGTH_POSITION : min(start + self.header_bytes, end)]
-        return found == self._header_end and self._generation == resolved.generation
+        header_end = frame[start + CLIENT_ID_LENGTH_POSITION : min(start + self.header_bytes, end)]
+        return header_end == self._header_end and self._generation == resolved.generation
 
     def context(self, correlation_id: int) -> RequestContext:
         key = self.api_entry.spec.api_key
@@ -174,6 +175,7 @@ class Exchange:
 
     @property
     def has_response(self) -> bool:
+        """Whether `reply` is final and not an awaitable. None is final: no response is sent."""
         kind = self.reply.__class__
         return (
             kind is self.route.api_entry.response_type
@@ -182,6 +184,7 @@ class Exchange:
         )
 
     def complete(self, reply: ExchangeReply) -> None:
+        """Store the final reply, and call `on_done`."""
         self.reply, self.is_done = reply, True
         if self.on_done is not None:
             self.on_done(self)
@@ -192,6 +195,7 @@ class Exchange:
         """
         self.reply, self._future = None, future
         if isinstance(future, DirectFuture) and not future.done():
+            # A `DirectFuture` calls this at once, and not in the next iteration of the loop.
             future.on_done = self._on_future_done
         else:
             future.add_done_callback(self._on_future_done)
@@ -205,6 +209,7 @@ class Exchange:
             self.complete(error)
         else:
             reply = future.result()
+            # A handler's task returns its exception wrapped in `Failed` (pending.py).
             self.complete(reply.error if reply.__class__ is Failed else reply)
 
     def end_wait(self) -> None:

@@ -107,20 +107,22 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
             | ConfirmationNeed.LEADER_READ
             | ConfirmationNeed.LEADER_WRITE
         ):
+            # These requests have an error code for each partition, so each is checked separately.
             earliest_only = (
                 _partitions_asking_only_earliest_offset(request)
                 if context.api_key is ApiKey.LIST_OFFSETS
                 else set()
             )
-            confirmed = copy.copy(services)
-            confirmed.replicas = cast(
+            restricted_services = copy.copy(services)
+            restricted_services.replicas = cast(
                 Any, _ConfirmedReplicas(services, verdict, need, earliest_only)
             )
-            return confirmed
+            return restricted_services
         case ConfirmationNeed.COORDINATOR_READ | ConfirmationNeed.COORDINATOR_WRITE:
             partitions = list(_coordinating_partitions(services, context, request))
             if not all(map(covers, partitions)):
                 raise ProtocolError(ErrorCode.NOT_COORDINATOR, UNCONFIRMED)
+            # Cut off: another broker reports this one as fenced, or most brokers are silent.
             is_confirmed = bool(partitions) or not verdict.is_cut_off
             if not is_confirmed and context.api_key is ApiKey.INIT_PRODUCER_ID:
                 # An idempotent producer needs no coordinator, only an id from the range of producer
@@ -146,6 +148,7 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
                 for partition in _marker_partitions(state, request)
             )
         case ConfirmationNeed.METADATA:
+            # `confirms_absence`: a topic that this broker does not know really does not exist.
             is_confirmed = verdict.confirms_absence or (
                 verdict.is_metadata_current and not _may_deny_topic(state, context, request)
             )
@@ -157,6 +160,7 @@ def admit(services: BrokerServices, context: RequestContext, request: AnyRequest
             | ConfirmationNeed.ABSENCE
             | ConfirmationNeed.SHARES
         ):
+            # The handlers of these requests apply the verdict themselves.
             context.verdict, is_confirmed = verdict, True
         case _:
             assert_never(need)
@@ -175,7 +179,9 @@ def _confirmation_need_of_request(
 
 
 def _may_deny_topic(state: ClusterState, context: RequestContext, request: AnyRequest) -> bool:
-    """Return whether a description of topics or of their settings may deny that a topic exists."""
+    """Return whether a description of topics or of their settings may report that a topic does not
+    exist.
+    """
     if context.api_key is ApiKey.DESCRIBE_TOPIC_PARTITIONS:
         return not request.topics or any(
             topic.name not in state.topic_ids for topic in paced(request.topics)
@@ -193,12 +199,15 @@ def _coordinating_partitions(
 
     Yields None for the partition of an internal topic that this broker does not know.
     """
-    named = entities(request, context.api_version)
-    if EntityType.TRANSACTIONAL_ID in named and context.api_key is not ApiKey.TXN_OFFSET_COMMIT:
-        for key in paced(named[EntityType.TRANSACTIONAL_ID]):
+    names_by_type = entities(request, context.api_version)
+    if (
+        EntityType.TRANSACTIONAL_ID in names_by_type
+        and context.api_key is not ApiKey.TXN_OFFSET_COMMIT
+    ):
+        for key in paced(names_by_type[EntityType.TRANSACTIONAL_ID]):
             yield services.transactions.partition_of(cast(str, key))
     else:
-        for key in paced(named.get(EntityType.GROUP_ID, ())):
+        for key in paced(names_by_type.get(EntityType.GROUP_ID, ())):
             yield services.groups.partition_of(cast(str, key))
 
 
@@ -220,6 +229,7 @@ def _find_coordinator_partitions(
 def _marker_partitions(
     state: ClusterState, request: WriteTxnMarkersRequest
 ) -> Iterator[PartitionMetadata | None]:
+    """Yield the partition of each transaction marker, or None if it is unknown."""
     for marker in paced(request.markers):
         for topic in paced(marker.topics):
             topic_id = state.topic_ids.get(topic.name)
@@ -232,9 +242,9 @@ def _partitions_asking_only_earliest_offset(request: ListOffsetsRequest) -> set[
     earliest: set[_TopicPartition] = set()
     others: set[_TopicPartition] = set()
     for topic in paced(request.topics):
-        for wanted in paced(topic.partitions):
-            keys = earliest if wanted.timestamp == _EARLIEST_TIMESTAMP else others
-            keys.add((topic.name, wanted.partition_index))
+        for requested in paced(topic.partitions):
+            keys = earliest if requested.timestamp == _EARLIEST_TIMESTAMP else others
+            keys.add((topic.name, requested.partition_index))
     return earliest - others
 
 

@@ -55,6 +55,7 @@ logger = logging.getLogger(__name__)
 
 _READ_AHEAD_THREADS: Final = 4
 _SWEEP_MS_MAX: Final = 5_000
+"""The longest time between two checks for idle and expired connections."""
 _DESCRIPTOR_SHORTAGE_REPORT_DURATION_MS: Final = 3_000
 """How long a refusal for lack of descriptors is reported as a problem."""
 MEMORY_BYTES_PER_CONNECTION: Final = 80 * 1024
@@ -62,6 +63,7 @@ MEMORY_BYTES_PER_CONNECTION: Final = 80 * 1024
 _CONNECTIONS_MIN: Final = 256
 """This many connections are accepted even while memory is short."""
 _SHED_BYTES_MIN: Final = 64 * 1024
+"""A connection that uses less memory than this is never closed to free memory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,6 +133,7 @@ class Server:
         self.account = NodeAccount(self.limits.node_requests_max, self.limits.node_bytes_max)
         # The executor's threads start with the first read that misses the page cache.
         self.executor = ThreadPoolExecutor(_READ_AHEAD_THREADS, thread_name_prefix="read-ahead")
+        # The separate account of the clients that have not authenticated.
         self.guests = NodeAccount(
             self.limits.node_requests_max, self.limits.unauthenticated_bytes_max
         )
@@ -140,6 +143,7 @@ class Server:
         self._acceptors: list[Acceptor] = []
         self._connections: set[Connection] = set()
         self._by_address: Counter[str] = Counter()
+        # Chooses a connection or a handshake to close when file descriptors run out.
         self._eviction: EvictionPolicy[Connection | Handshake] = EvictionPolicy()
         self._connection_eviction: EvictionPolicy[Connection] = EvictionPolicy()
         """Like `_eviction`, but without handshakes, which `max.connections` does not count."""
@@ -305,8 +309,8 @@ class Server:
             for listener in self._listeners:
                 await self._bind(listener)
         except BaseException:
-            for server in self._acceptors:
-                server.close()
+            for acceptor in self._acceptors:
+                acceptor.close()
             self._acceptors.clear()
             raise
 
@@ -316,8 +320,8 @@ class Server:
             async with asyncio.TaskGroup() as tasks:
                 self._tasks = tasks
                 tasks.create_task(self._address_limits.run())
-                for server in self._acceptors:
-                    await server.start_serving()
+                for acceptor in self._acceptors:
+                    await acceptor.start_serving()
                 while not self._closing.is_set():
                     try:
                         async with asyncio.timeout(self._sweep_ms() / 1000):
@@ -332,8 +336,8 @@ class Server:
             pass
         finally:
             self._tasks = None
-            for server in self._acceptors:
-                server.close()
+            for acceptor in self._acceptors:
+                acceptor.close()
             for connection in tuple(self._connections):
                 connection.abort()
             self.executor.shutdown(wait=False, cancel_futures=True)
@@ -347,12 +351,13 @@ class Server:
         self._closing.set()
         if self._tasks is not None:
             await self._closed.wait()
-        for server in self._acceptors:
-            server.close()
+        for acceptor in self._acceptors:
+            acceptor.close()
 
     # --- for connections ---
 
     def admit(self, connection: Connection, address: str) -> str | None:
+        """Count a new connection as a guest, or return why it is refused."""
         refusal = self._refusal_reason(address)
         if refusal is not None:
             self.refused += 1
@@ -368,6 +373,10 @@ class Server:
         return None
 
     def _refusal_reason(self, address: str) -> str | None:
+        """Return why a new connection is refused, or None.
+
+        This may evict another connection for it.
+        """
         if self._closing.is_set():
             return "the node is shutting down"
         limit, setting = self._address_limits.limit_of(address), "max.connections.per.ip.overrides"
@@ -393,6 +402,7 @@ class Server:
         return None
 
     def assign(self, connection: Connection, owner: str) -> None:
+        """Count the connection for its user or address, and not as a guest."""
         if connection not in self._displaced:
             self._eviction.add(connection, owner)
             self._connection_eviction.add(connection, owner)
@@ -404,9 +414,11 @@ class Server:
             self._eviction.add_unauthenticated(handshake, address)
 
     def evict_for(self, address: str) -> bool:
+        """Close a connection or a handshake to free a descriptor. Return whether one was closed."""
         return self._displace(self._eviction.evict_for(address))
 
     def _displace(self, victim: Connection | Handshake | None) -> bool:
+        """Close the victim of an eviction. Returns False if there is none."""
         if victim is None:
             return False
         self._eviction.discard(victim)
@@ -424,8 +436,8 @@ class Server:
         return shortage
 
     def _descriptor_shortage(self, handshakes: int = 0) -> str | None:
-        is_assured = len(self._connections) + handshakes < GUARANTEED_CONNECTIONS
-        return self._descriptors.shortage(may_use_reserve=is_assured)
+        is_guaranteed = len(self._connections) + handshakes < GUARANTEED_CONNECTIONS
+        return self._descriptors.shortage(may_use_reserve=is_guaranteed)
 
     def forget(self, connection: Connection, address: str) -> None:
         self._connections.discard(connection)
@@ -437,6 +449,7 @@ class Server:
             del self._by_address[address]
 
     def start_task(self, reply: Coroutine[Any, Any, Any]) -> asyncio.Future[Any] | None:
+        """Run a coroutine as a task of the server. Returns None if the server is closing."""
         task = start_in_group(self._tasks, catch_failure(reply))
         if task is None:
             reply.close()
@@ -497,6 +510,7 @@ class Server:
             self.socket_buffers.prepare(listening)
 
     def _sweep_ms(self) -> float:
+        """Return the time between two calls of `_sweep`."""
         limits_ms = (self.limits.idle_ms_max, self.limits.partial_frame_ms_max)
         shortest = min(limit_ms for limit_ms in limits_ms if limit_ms >= 0)
         return min(_SWEEP_MS_MAX, max(shortest / 4, 1))
@@ -516,8 +530,11 @@ class Server:
                 connection.end(None)  # clients expect this, so it needs no log line
 
     async def _drain(self) -> None:
-        for server in self._acceptors:
-            server.close()
+        """Stop accepting, and wait a limited time until the connections have sent their
+        responses.
+        """
+        for acceptor in self._acceptors:
+            acceptor.close()
         connection_closed = asyncio.Event()
         for connection in tuple(self._connections):
             connection.end(None, connection_closed.set)

@@ -90,7 +90,9 @@ CONFIRMATION_NEEDS_OF_WRITES: Final = frozenset(
         ConfirmationNeed.MARKERS,
     }
 )
-"""The needs of requests that write. A lone surviving broker serves all requests except these."""
+"""The needs of requests that write. A broker that is allowed to serve only reads refuses these
+requests.
+"""
 
 _APIS_BY_CONFIRMATION_NEED: Final = {
     ConfirmationNeed.NOTHING: """
@@ -134,6 +136,7 @@ CONFIRMATION_NEED_BY_API: Final[Mapping[ApiKey, ConfirmationNeed]] = {
 def need_of(
     api_key: ApiKey, version: int, request: AnyRequest, state: ClusterState
 ) -> ConfirmationNeed:
+    """Return what must be confirmed before this broker serves the request."""
     match api_key:
         case ApiKey.PRODUCE if request.acks != -1:
             return ConfirmationNeed.LEADER_WRITE
@@ -171,7 +174,8 @@ def _confirmation_need_of_call(name: str) -> ConfirmationNeed:
     from ottla.protocol.calls.table import CALLS  # imported late, for a faster start
 
     call = CALLS.get(name)
-    if call is None or call.reads_from is Source.BROKER:  # a probe is not in the table
+    # A call that is not in the table needs nothing.
+    if call is None or call.reads_from is Source.BROKER:
         return ConfirmationNeed.NOTHING
     return (
         ConfirmationNeed.METADATA

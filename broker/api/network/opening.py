@@ -48,6 +48,7 @@ def open_listeners(
             purpose = f"clients of {bound.name}" if contexts else "clients"
             same = (other for other in wanted if other.bound.uses_tls and other.tls == listener.tls)
             hosts = [other.advertised_host for other in same]
+            # `renewed` returns a TLS context that is reloaded whenever its files change.
             contexts[listener.tls] = listener.tls.renewed(purpose, hosts)
         listeners.append(
             Listener(

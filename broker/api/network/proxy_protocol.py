@@ -88,6 +88,7 @@ class ProxySettings:
 
 
 def is_trusted(host: str, networks: tuple[Network, ...]) -> bool:
+    """Return whether `host` is in one of the networks of trusted proxies."""
     return any(_parse_address(host) in network for network in networks)
 
 
@@ -166,9 +167,9 @@ def parse_client_address(header: bytes) -> Address | None:
 def _parse_text_header(header: bytes) -> Address | None:
     if header.startswith((b"PROXY UNKNOWN ", b"PROXY UNKNOWN\r")):
         return None
-    if (found := _TEXT_HEADER.fullmatch(header.decode("ascii"))) is None:
+    if (match := _TEXT_HEADER.fullmatch(header.decode("ascii"))) is None:
         raise ValueError
-    version, source, destination, source_port, destination_port = found.groups()
+    version, source, destination, source_port, destination_port = match.groups()
     versions = {ipaddress.ip_address(host).version for host in (source, destination)}
     if versions != {int(version)} or max(int(source_port), int(destination_port)) > 65_535:
         raise ValueError

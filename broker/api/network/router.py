@@ -94,7 +94,7 @@ class Router:
         self._request_logger = request_logger
         self._handlers = {int(handler.api_key): handler for handler in handlers}
         self._entries: dict[int, ApiEntry] = {}
-        self._intercepted: dict[int, ApiEntry] = {}  # the original entries
+        self._intercepted: dict[int, ApiEntry] = {}  # the original entries of the intercepted APIs
         self._fetch_entry: ApiEntry | None = None
         resolved.invalidate()  # a route refers to the entries of one router
 
@@ -138,21 +138,24 @@ class Router:
                 yield entry.spec.api_key, entry.durations
 
     def resolve(self, session: Session, kind: int, request: memoryview) -> Route:
-        """Decode a header, and decide how this connection's requests with it are served."""
+        """Decode a header, and decide how this connection's requests with it are served.
+
+        `kind` is the API key and the version as one number. The session caches the route under it.
+        """
         key, version, _, _ = _HEADER.unpack_from(request)
         entry = self._entries.get(key) or self._load_entry(key)
-        body = _read_client_id(session, request)
+        body_position = _read_client_id(session, request)
         if not entry.spec.min_version <= version <= entry.spec.max_version:
-            return Route(session, entry, version, request[:body])
+            return Route(session, entry, version, request[:body_position])
         if entry.flexible_request[version]:
-            body = _skip_tags(request, body, len(request))
-        route = Route(session, entry, version, request[:body])
+            body_position = _skip_tags(request, body_position, len(request))
+        route = Route(session, entry, version, request[:body_position])
         route.is_logged = self._request_logger.isEnabledFor(logging.DEBUG)
         route.direct = self._direct_exchange_type(route)
         route.has_quota = self._has_quota(route)
         if len(session.routes) >= _ROUTES_MAX:
             session.routes.clear()
-        if body <= _ROUTED_HEADER_BYTES_MAX:
+        if body_position <= _ROUTED_HEADER_BYTES_MAX:
             session.routes[kind] = route
         return route
 
@@ -188,14 +191,22 @@ class Router:
         return None
 
     def _has_quota(self, route: Route) -> bool:
+        """Return whether the client has a quota for request time, or for the bytes of this API."""
         if (quotas := self._quotas) is None or not quotas.kinds:
             return False
-        client, by_size = route.session.quota_client(route.client_id), route.api_entry.spec.quota
+        client, byte_quota_kind = (
+            route.session.quota_client(route.client_id),
+            route.api_entry.spec.quota,
+        )
         return quotas.limits(QuotaKind.REQUEST, client) or (
-            by_size is not None and quotas.limits(by_size, client)
+            byte_quota_kind is not None and quotas.limits(byte_quota_kind, client)
         )
 
     def _load_entry(self, key: int) -> ApiEntry:
+        """Import the handler of an API key, and create its entry.
+
+        Raises DecodeError for an unknown key.
+        """
         handler = self._handlers.get(key)
         if handler is None:
             raise DecodeError(f"unknown API key {key}")

@@ -108,6 +108,10 @@ class SendBuffer:
                 self._note_unsent()
 
     def _append_message(self, exchange: Exchange, in_round: bool) -> None:
+        """Encode a reply that is not bytes yet.
+
+        If the response has a throttle time, this may also pause (*mute*) the connection.
+        """
         if isinstance(exchange.reply, BaseException):
             exchange.reply = self._host.dispatcher.failure(exchange, exchange.reply)
         if exchange.route.api_entry.spec.throttles_in_response:
@@ -125,6 +129,10 @@ class SendBuffer:
             exchange.route.session.used_ns += perf_counter_ns() - begun_ns
 
     def _note_unsent(self, *, has_sent: bool = False) -> None:
+        """Report the unsent bytes to the node.
+
+        `has_sent` means that the peer has just received some.
+        """
         if self.writer is not None:
             self.is_backed_up = self.writer.unsent_bytes > self._host.limits.unsent_bytes_max
             self._host.unsent.note(self._connection, self.writer.held_bytes, has_sent=has_sent)

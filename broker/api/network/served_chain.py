@@ -37,6 +37,7 @@ class ServedChain:
         if not served:
             return []
         where = f"ssl.certificate.location: {self._certificate}"
+        # The authorities above the node's own certificate. `top` is the highest in the chain.
         issuers = signers(served)
         top = [served[0], *issuers][-1]
         intermediates = [signer for signer in issuers if signer.issuer != signer.subject]
@@ -53,7 +54,7 @@ class ServedChain:
                 return [f"{message}, or clients that trust only the root cannot connect"]
             logger.warning("%s, unless clients trust that authority itself", message)
         elif lacks_root and (
-            lost := [
+            lost_authorities := [
                 intermediate
                 for intermediate in self._intermediates
                 if has_signed(intermediate, top)
@@ -63,7 +64,7 @@ class ServedChain:
                 "%s lacks the authority %r of the previous file; append it, unless clients trust "
                 "it themselves",
                 where,
-                lost[0].subject.rfc4514_string(),
+                lost_authorities[0].subject.rfc4514_string(),
             )
         faults = [
             f"{where} depends on the authority {intermediate.subject.rfc4514_string()!r}, which "

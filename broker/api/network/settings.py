@@ -33,6 +33,7 @@ _REMEDIES: Final = {
     "unsuitable certificate purpose": "take one with the extended key usage serverAuth",
     "unsupported certificate purpose": "take one with the extended key usage serverAuth",
 }
+"""The advice for the operator, by OpenSSL's text of a verification failure."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +116,7 @@ class ClientTlsSettings:
 
     @property
     def _certificate_path(self) -> StorePath:
+        """The certificate's path, with the passwords that open it if it is a Java key store."""
         password = self.key_store_password or ""
         return StorePath(self.certificate or "", password, self.key_password or password)
 
@@ -206,6 +208,9 @@ class ClientTlsSettings:
         return faults
 
     def _revocations(self, purpose: str) -> Revocations | None:
+        """Return the checker of revoked client certificates, or None if the settings do not use
+        one.
+        """
         if not self.revocation_list or not self._authority_path or self.client_auth == "none":
             return None
         return Revocations(purpose, "ssl.crl.location", self.revocation_list, self._authority_path)

@@ -65,6 +65,7 @@ class SocketBuffers:
                     listening.setsockopt(socket.SOL_SOCKET, option, size)
 
     def add(self, transport: asyncio.BaseTransport) -> None:
+        """Give a new connection large buffers if the budget allows it, and otherwise small ones."""
         if self._try_free_large_buffers():
             self._unused[transport] = None
         else:

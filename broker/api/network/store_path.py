@@ -51,10 +51,15 @@ class StorePath(TlsPath):
         return store
 
     def certificates(self) -> str | None:
+        """Return the store's certificates, or None if the file is not a store."""
         store = self.read()
         return None if store is None else store.certificates
 
     def present(self, context: ssl.SSLContext) -> bool:
+        """Load the store's key and certificates into `context`.
+
+        Returns False if the file is not a store.
+        """
         from ottla.client.settings import key_stores
 
         if (store := self.read()) is not None:

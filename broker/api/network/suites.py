@@ -37,17 +37,17 @@ def restrict_ciphers(
     if not enabled:
         raise ConfigError(f"ssl.enabled.protocols: name at least one of {', '.join(PROTOCOLS)}")
     if suites:
-        chosen = _suites_by_protocol(suites)
-        if not any(chosen[name] for name in enabled):
+        suites_by_protocol = _suites_by_protocol(suites)
+        if not any(suites_by_protocol[name] for name in enabled):
             raise ConfigError(
                 f"ssl.cipher.suites has no suite of {' or '.join(enabled)}; add one, or change "
                 "ssl.enabled.protocols"
             )
-        enabled = [name for name in enabled if chosen[name]]
+        enabled = [name for name in enabled if suites_by_protocol[name]]
         if "TLSv1.2" in enabled:
-            context.set_ciphers(":".join(chosen["TLSv1.2"]))
+            context.set_ciphers(":".join(suites_by_protocol["TLSv1.2"]))
         if "TLSv1.3" in enabled:
-            _restrict_tls_1_3(context, chosen["TLSv1.3"])
+            _restrict_tls_1_3(context, suites_by_protocol["TLSv1.3"])
     context.minimum_version = PROTOCOLS[enabled[0]]
     context.maximum_version = PROTOCOLS[enabled[-1]]
 
@@ -56,27 +56,29 @@ def _suites_by_protocol(suites: Sequence[str]) -> dict[str, list[str]]:
     """Return OpenSSL's names of the suites by protocol, in the given order."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.set_ciphers(ALL_SUITES)
-    known = {cipher["name"]: cipher["protocol"] for cipher in context.get_ciphers()}
-    chosen: dict[str, list[str]] = {name: [] for name in PROTOCOLS}
+    protocol_by_suite = {cipher["name"]: cipher["protocol"] for cipher in context.get_ciphers()}
+    suites_by_protocol: dict[str, list[str]] = {name: [] for name in PROTOCOLS}
     for suite in (
         part for entry in suites for part in entry.split(":") if part != _SIGNALING_SUITE
     ):
         name = _openssl_name(suite.upper())
-        if name not in known:
+        if name not in protocol_by_suite:
             raise ConfigError(
                 f"ssl.cipher.suites: {suite!r} is unknown or too weak; expected names such as "
                 "TLS_AES_256_GCM_SHA384 and TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"
             )
-        chosen["TLSv1.3" if known[name] == "TLSv1.3" else "TLSv1.2"].append(name)
-    return chosen
+        suites_by_protocol["TLSv1.3" if protocol_by_suite[name] == "TLSv1.3" else "TLSv1.2"].append(
+            name
+        )
+    return suites_by_protocol
 
 
 def _openssl_name(name: str) -> str:
     """Return OpenSSL's name for a standard name of TLS 1.2. Other names are returned unchanged."""
-    found = re.fullmatch(r"TLS_(\w+)_WITH_(\w+)", name)
-    if found is None:
+    match = re.fullmatch(r"TLS_(\w+)_WITH_(\w+)", name)
+    if match is None:
         return name
-    exchange, cipher = found.groups()
+    exchange, cipher = match.groups()
     cipher = re.sub(r"_CBC|(?<=POLY1305)_SHA256|_(?=128|256|8$)", "", cipher)
     return (cipher if exchange == "RSA" else f"{exchange}_{cipher}").replace("_", "-")
 

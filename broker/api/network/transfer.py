@@ -68,7 +68,11 @@ ResponsePart: TypeAlias = "bytes | bytearray | memoryview | FileSlice"
 
 
 class _SliceProgress:
-    """How far a slice has been sent, and how far it has been found in the page cache."""
+    """How far a slice has been sent, and how far it has been found in the page cache.
+
+    `sent` and `cached` are byte counts from the start of the slice. `check` is the progress of
+    verifying its checksums again, or None if that has not begun.
+    """
 
     __slots__ = ("cached", "check", "sent", "source")
 
@@ -173,6 +177,7 @@ class ResponseWriter:
         self._drain()
 
     def pause(self) -> None:
+        """Stop sending, because the transport's buffer is not empty."""
         self._is_blocked = True
 
     def resume(self) -> None:
@@ -199,6 +204,9 @@ class ResponseWriter:
         self._on_failure(reason)
 
     def _drain(self) -> None:
+        """Send queued parts until the socket is full, a slice has to wait, or one chunk was
+        sent.
+        """
         queue = self._queue
         bytes_left = chunk_bytes = self._chunk_bytes
         while queue and not self._is_blocked and not self._is_waiting:
@@ -222,12 +230,14 @@ class ResponseWriter:
                 self._transport.write(part)
 
     def _continue(self) -> None:
+        """Continue after the wait that `_is_waiting` marks."""
         self._is_waiting = False
         if not self._closed:
             self._drain()
             self._report_drained()
 
     def _send_before_slice(self, data: bytes | bytearray | memoryview) -> None:
+        """Send the bytes that precede a slice directly to the socket."""
         # The flag keeps the kernel from sending the few header bytes in a packet of their own.
         try:
             sent = self._socket().send(data, SEND_MORE)
@@ -247,7 +257,7 @@ class ResponseWriter:
     def _send_slice_chunk(self, sending: _SliceProgress) -> int:
         """Send up to one chunk of a slice. Return the number of bytes sent."""
         source = sending.source
-        left = source.size - sending.sent
+        unsent_bytes = source.size - sending.sent
         try:
             if sending.check is not None or needs_check(source):
                 return self._verify_next_piece(sending)
@@ -255,7 +265,7 @@ class ResponseWriter:
             position = source.position + sending.sent
             count = sending.cached - sending.sent
             if not count:
-                count = min(left, self._chunk_bytes)
+                count = min(unsent_bytes, self._chunk_bytes)
                 sending.cached += count
                 if isinstance(source, CheckedSlice):
                     if not (source.is_cached or is_cached(descriptor, position, count)):
@@ -292,6 +302,7 @@ class ResponseWriter:
         Returns the number of bytes to charge against the limit for one `_drain` call.
         """
         sending.check = sending.check or SliceCheck(cast(LogSlice, sending.source))
+        # Work on a copy, so that the check advances only once the whole piece is queued.
         check = copy.copy(sending.check)
         if (batches := check.check_cached_piece()) is not None:
             self._queue_verified_batches(sending, check, batches)
@@ -346,6 +357,7 @@ class ResponseWriter:
             self._queue.appendleft(data[start : start + step].tobytes())
 
     def _socket(self) -> socket.socket:
+        """Return the duplicate of the transport's socket, which is created at its first use."""
         if self._duplicate_socket is None:
             original = self._transport.get_extra_info("socket")
             self._duplicate_socket = socket.socket(
@@ -369,6 +381,7 @@ class ResponseWriter:
         self._continue()
 
     def _read_ahead(self, descriptor: int, position: int, count: int) -> None:
+        """Load a range of a file into the page cache on a thread, and then continue."""
         self._is_waiting = True
         # The thread reads from a duplicate, since the segment may be closed meanwhile.
         duplicate = os.dup(descriptor)

@@ -51,18 +51,18 @@ class UnsentResponses:
         counted bytes, it is not closed, so a single response may have any size.
         """
         bytes_by_sender = self._bytes_by_sender
-        count = max(held_bytes - UNCOUNTED_BYTES_PER_CONNECTION, 0)
-        self.bytes += count - bytes_by_sender.get(sender, 0)
-        if has_sent or not count:
+        counted_bytes = max(held_bytes - UNCOUNTED_BYTES_PER_CONNECTION, 0)
+        self.bytes += counted_bytes - bytes_by_sender.get(sender, 0)
+        if has_sent or not counted_bytes:
             # It has made progress or has nothing left, so it is not the slowest.
             bytes_by_sender.pop(sender, None)
-        if count:
-            bytes_by_sender[sender] = count
+        if counted_bytes:
+            bytes_by_sender[sender] = counted_bytes
         while self.bytes > self.bytes_max and len(bytes_by_sender) > 1:
             slowest = next(iter(bytes_by_sender))
             self.bytes -= bytes_by_sender.pop(slowest)
             slowest.shed(
                 "the client does not receive its responses, and memory for them is used up"
             )
-        left = self.bytes_max // 2 - self.bytes
-        self._budget.response_bytes_max = max(left // 4, RESPONSE_LIMIT_BYTES_MIN)
+        bytes_until_half = self.bytes_max // 2 - self.bytes
+        self._budget.response_bytes_max = max(bytes_until_half // 4, RESPONSE_LIMIT_BYTES_MIN)

@@ -28,6 +28,7 @@ CLIENT_ID_CHARACTERS_MAX: Final = 255
 """Client ids are truncated to this length for quota look-ups. No quota has a longer name."""
 
 _Key: TypeAlias = tuple[QuotaKind, tuple[str | None, str | None]]
+"""A kind of quota, and the (user, client id) of the clients that share one rate."""
 
 
 class ClientQuotas:
@@ -62,6 +63,7 @@ class ClientQuotas:
         self._window_ms = window_ms
         self._mutation_burst_seconds = mutation_burst_seconds
         self._table = QuotaTable({})
+        # The limit and the token bucket of each mutation quota, least recently used first.
         self._buckets: OrderedDict[_Key, tuple[float, TokenBucket]] = OrderedDict()
         self._rates: OrderedDict[_Key, WindowedRate] = OrderedDict()  # least recently used first
         cache.subscribe(self._on_delta)
@@ -133,6 +135,9 @@ class ClientQuotas:
         return self._limit_and_count_throttle(QuotaKind.MUTATION, self.mutation_throttle_ms(client))
 
     def _bucket(self, client: Client) -> TokenBucket | None:
+        """Return the token bucket of the client's mutation quota, or None if it has no such
+        quota.
+        """
         quota = self._table.find(QuotaKind.MUTATION, client)
         if quota is None:
             return None
@@ -165,6 +170,7 @@ class ClientQuotas:
         return rate
 
     def _on_delta(self, delta: MetadataDelta) -> None:
+        """Rebuild the table of quotas if this metadata change concerns them."""
         if delta.quotas or delta.snapshot:
             self._table = QuotaTable(dict(self._cache.state.quotas))
             self.kinds = self._table.kinds

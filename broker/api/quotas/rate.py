@@ -32,8 +32,8 @@ class WindowedRate:
 
     def record(self, amount: float, now_ms: int) -> None:
         if self._samples and now_ms - self._samples[-1][0] < self._window_ms:
-            begun_ms, before = self._samples.pop()
-            self._samples.append((begun_ms, before + amount))
+            begun_ms, earlier_amount = self._samples.pop()
+            self._samples.append((begun_ms, earlier_amount + amount))
         else:
             self._samples.append((now_ms, amount))
 
@@ -46,9 +46,9 @@ class WindowedRate:
         while samples and now_ms - samples[0][0] >= self._windows * self._window_ms:
             samples.popleft()
         elapsed_ms = now_ms - samples[0][0] if samples else 0
-        missing = self._windows - 1 - elapsed_ms // self._window_ms
-        if missing > 0:
-            elapsed_ms += missing * self._window_ms
+        missing_windows = self._windows - 1 - elapsed_ms // self._window_ms
+        if missing_windows > 0:
+            elapsed_ms += missing_windows * self._window_ms
         # With `windows` = 1 the elapsed time may be 0, so divide by one window at least.
         elapsed_ms = max(elapsed_ms, self._window_ms)
         rate = (sum(recorded for _, recorded in samples) + amount) * 1_000 / elapsed_ms

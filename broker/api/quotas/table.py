@@ -72,8 +72,8 @@ class QuotaTable:
         except KeyError:
             if len(self._resolved) >= CACHED_LOOK_UPS_MAX:
                 self._resolved.clear()
-            found = self._resolved[key] = self._look_up(kind, client)
-            return found
+            quota = self._resolved[key] = self._look_up(kind, client)
+            return quota
 
     def _look_up(self, kind: QuotaKind, client: Client) -> Quota | None:
         user, client_id = client.user, client.client_id

@@ -140,6 +140,11 @@ class AclAuthorizer:
         cache.subscribe(self._on_delta)
 
     def _on_delta(self, delta: MetadataDelta) -> Steps[None]:
+        # A string is the principal of an account that has changed.
+        """Apply the changed ACLs and groups of a metadata change.
+
+        Each `yield` lets other tasks run.
+        """
         changes: list[AclAdded | AclRemoved | str] = [*delta.acls, *delta.accounts]
         for start in range(0, len(changes), RECORDS_PER_STEP):
             if start:
@@ -196,6 +201,7 @@ class AclAuthorizer:
         return self._client_rules(rights).decide(operation, resource, name)
 
     def _rights_of(self, session: Session) -> Rights:
+        """Attach the shared cache of decisions to the session, and return it."""
         key = (session.principal, session.host, session.groups)
         rights = self._rights.get(key)
         if rights is None:
@@ -204,6 +210,7 @@ class AclAuthorizer:
         return rights
 
     def _client_rules(self, rights: Rights) -> ClientRules:
+        """Return the ACL rules that apply to this client and its groups."""
         if rights.rules is None:
             groups = rights.groups.union(self._assigned_groups.get(rights.principal, ()))
             rights.rules = self._rules.client(rights.principal, rights.host, groups)

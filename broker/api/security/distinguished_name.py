@@ -112,14 +112,14 @@ def _elements(encoded: bytes) -> Iterator[_Element]:
     """Yield the consecutive elements in `encoded`. DER has no elements of unknown length."""
     start = 0
     while start < len(encoded):
-        length, content = encoded[start + 1], start + 2
+        length, content_start = encoded[start + 1], start + 2
         if length == _LONG_LENGTH_BIT:
             raise ValueError("the length of an element is unknown")
         if length > _LONG_LENGTH_BIT:
-            content += length - _LONG_LENGTH_BIT
-            length = int.from_bytes(encoded[start + 2 : content], "big")
-        end = content + length
+            content_start += length - _LONG_LENGTH_BIT
+            length = int.from_bytes(encoded[start + 2 : content_start], "big")
+        end = content_start + length
         if end > len(encoded):
             raise ValueError("an element is incomplete")
-        yield _Element(encoded[start], encoded[content:end], encoded[start:end])
+        yield _Element(encoded[start], encoded[content_start:end], encoded[start:end])
         start = end

@@ -50,6 +50,7 @@ class _FailureCounts:
 
     def doublings(self, key: int, now_ms: int) -> int:
         """Return how often the base delay is doubled for this key, or 0 for no delay."""
+        # The current number of failures: the time until it is 0, in decay periods, rounded up.
         count = -((now_ms - self._zero_ms.get(key, now_ms)) // FAILURE_DECAY_MS)
         return max(count + 1 - self._free, 0)
 
@@ -66,6 +67,7 @@ class PasswordGuessLimiter:
         self._by_pair = _FailureCounts(free=5)
         self._by_address = _FailureCounts(free=20)
         self._by_user = _FailureCounts(free=20)
+        # The hashes of the (address, user) pairs that have logged in successfully.
         self._known_pairs: OrderedDict[int, None] = OrderedDict()
 
     def delay_ms(self, host: str, user: str, *, is_right: bool, now_ms: int, base_ms: int) -> int:
@@ -82,8 +84,8 @@ class PasswordGuessLimiter:
             (self._by_address, hash(network)),
             (self._by_user, hash(user)),
         ]
-        applied = counts[:1] if pair in self._known_pairs else counts
-        doublings = max(failures.doublings(key, now_ms) for failures, key in applied)
+        delaying_counts = counts[:1] if pair in self._known_pairs else counts
+        doublings = max(failures.doublings(key, now_ms) for failures, key in delaying_counts)
         if is_right:
             _put_in_lru_table(self._known_pairs, pair, None)
         else:

@@ -44,7 +44,9 @@ class AccessCheck(NamedTuple):
     It is None if `get` returns names or ids directly.
     """
     has_ids: bool
+    """Whether the field has topic ids instead of names."""
     or_cluster: Operation | None
+    """An operation on the cluster that also grants the access, if any."""
 
 
 def access_checks(
@@ -75,6 +77,9 @@ def access_checks(
 def _request_field_getters(
     request_type: type[Any], path: tuple[str, ...]
 ) -> tuple[Callable[[Any], Any], Callable[[Any], Any] | None]:
+    """Return `AccessCheck.get` and `AccessCheck.get_name` for the field at this path of attribute
+    names.
+    """
     if len(path) == 1:
         return attrgetter(path[0]), None
     if len(path) == 2 and isinstance(getattr(request_type(), path[0]), list):
@@ -117,13 +122,14 @@ def _passes_check(
     request: Any,
     topic_name: TopicNameResolver,
 ) -> bool:
+    """Return whether the authorizer allows every resource in the check's field."""
     (operation, resource), get, get_name, _, or_cluster = check
     if or_cluster is not None and authorizer.allows(
         session, or_cluster, ResourceType.CLUSTER, CLUSTER_NAME
     ):
         return True
-    found = get(request)
-    for item in paced(found) if isinstance(found, list) else (found,):
+    field_value = get(request)
+    for item in paced(field_value) if isinstance(field_value, list) else (field_value,):
         name = item if get_name is None else get_name(item)
         if isinstance(name, bytes):
             name = None if name == NIL_UUID else topic_name(name)
@@ -180,6 +186,7 @@ def split_by_permission(
             return None, [(request, code)]
 
         def is_allowed(named: str | Uuid, right: Access = right) -> bool:
+            # Let other tasks run during a large request.
             pause()
             name = named if isinstance(named, str) else topic_name(named)
             return name is None or authorizer.allows(session, right.operation, right.resource, name)

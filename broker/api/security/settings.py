@@ -43,14 +43,16 @@ class AccessSettings:
 
     def super_principals(self) -> frozenset[str]:
         """Return the principals of super.users. Raises ConfigError if a principal has no type."""
-        found = frozenset(entry.strip() for entry in self.super_users.split(";") if entry.strip())
-        for principal in found:
+        principals = frozenset(
+            entry.strip() for entry in self.super_users.split(";") if entry.strip()
+        )
+        for principal in principals:
             if not all(principal.partition(":")):
                 raise ConfigError(
                     f"super.users: '{principal}' is no principal; write it as User:name, and "
                     "separate principals by semicolons"
                 )
-        return found
+        return principals
 
     def warnings(self) -> list[str]:
         """Return a warning for each principal of super.users that probably matches no client."""

@@ -46,7 +46,10 @@ _TOPIC_ARGUMENT_PATTERN: Final = re.compile(r"(?<=--topic )[\w.-]+|(?<= )[\w.-]+
 
 
 class VisibleTopics:
-    """Masks the names of the topics that one user may not see."""
+    """Masks the names of the topics that one user may not see.
+
+    `existing` has the names of all topics of the cluster.
+    """
 
     def __init__(
         self,
@@ -59,6 +62,7 @@ class VisibleTopics:
         self._existing = existing
 
     def name(self, topic: str) -> str:
+        """Return the topic's name if the user may see it, and otherwise the placeholder."""
         return topic if self.covers(topic) else HIDDEN_NAME_PLACEHOLDER
 
     def text(self, sentence: str) -> str:

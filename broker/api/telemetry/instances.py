@@ -11,8 +11,8 @@ Kafka's ClientMetricsInstance:
     push                once after each get, then every interval     THROTTLING_QUOTA_EXCEEDED
     push, terminating   at any time, once                            INVALID_REQUEST afterwards
 
-An instance expires after three silent intervals, at the earliest after a minute. If there are too
-many instances, the one that was silent longest is removed.
+An instance expires after three intervals without a request, at the earliest after a minute. If
+there are too many instances, the one that was silent longest is removed.
 """
 
 from __future__ import annotations
@@ -46,6 +46,7 @@ class ClientInstance:
     version: int
     """The version of the subscriptions from which `wanted` was computed."""
     seen_ms: int
+    """The time of the instance's last request."""
     last_get_ms: int | None = None
     pushed_ms: int | None = None
     may_push_at_once: bool = True

@@ -116,6 +116,7 @@ class ClientSeries:
         return [*self._families.items()]
 
     def _maybe_put(self, client: _Client, key: _Key, point: Point) -> bool:
+        """Store the point's value. Returns False if a limit or a conflicting type prevents it."""
         name, labels = key
         family = self._families.get(name)
         if family is not None and family.is_counter != point.is_counter:
@@ -148,13 +149,13 @@ class ClientSeries:
 
 def _family_name(name: str) -> str:
     """Return the family's name without `_total`, which is later added to a counter's samples."""
-    found = _TOTAL_SUFFIXES.sub("", _INVALID_CHARACTERS.sub("_", name))
-    return found if found.startswith(_KAFKA_PREFIX) else f"client_{found}"
+    family_name = _TOTAL_SUFFIXES.sub("", _INVALID_CHARACTERS.sub("_", name))
+    return family_name if family_name.startswith(_KAFKA_PREFIX) else f"client_{family_name}"
 
 
 def _labels(sent: Iterable[tuple[str, str]], identity: Mapping[str, str]) -> Labels:
     """Return the labels of a series. The labels in `identity` override those that were `sent`."""
-    named: dict[str, str] = {}
+    values_by_label: dict[str, str] = {}
     for name, value in sent:
         label = _INVALID_CHARACTERS.sub("_", name).lstrip("_")
         if not label or label[0].isdigit():
@@ -162,5 +163,5 @@ def _labels(sent: Iterable[tuple[str, str]], identity: Mapping[str, str]) -> Lab
         # With Prometheus's `honor_labels`, these labels would override those of the scraped node.
         elif label in ("job", "instance"):
             label = f"exported_{label}"
-        named[label] = value
-    return tuple(sorted({**named, **identity}.items()))
+        values_by_label[label] = value
+    return tuple(sorted({**values_by_label, **identity}.items()))

@@ -100,6 +100,9 @@ def with_user_info(
 
 
 def _check_verified(claims: Mapping[str, Any], name: str, settings: OAuthSettings) -> None:
+    """Raise AuthenticationFailed if the provider has not verified the user's name as the settings
+    require.
+    """
     flags = _verification_flags(claims, settings.name_claim)
     for flag, value in flags.items():
         if not _is_true(value):
@@ -159,10 +162,10 @@ def check_scopes(claims: Mapping[str, Any], settings: OAuthSettings) -> None:
 
     Scopes are one string with spaces (RFC 9068), or a list. Entra ID and Okta call the claim scp.
     """
-    found = _claim(claims, settings.scope_claim)
-    if found is None and settings.scope_claim == SCOPE_CLAIM:
-        found = claims.get("scp")
-    scopes = found.split(" ") if isinstance(found, str) else found
+    scope_claim = _claim(claims, settings.scope_claim)
+    if scope_claim is None and settings.scope_claim == SCOPE_CLAIM:
+        scope_claim = claims.get("scp")
+    scopes = scope_claim.split(" ") if isinstance(scope_claim, str) else scope_claim
     for scope in settings.required_scopes:
         if not isinstance(scopes, list) or scope not in scopes:
             raise token_error(f"the token lacks the scope {scope}")
@@ -180,30 +183,34 @@ def _claim(claims: Mapping[str, Any], path: str) -> Any:
     while name := name.rpartition(".")[0]:
         inner = claims.get(name)
         if isinstance(inner, dict):
-            found = _claim(inner, path.removeprefix(f"{name}."))
-            if found is not None:
-                return found
+            value = _claim(inner, path.removeprefix(f"{name}."))
+            if value is not None:
+                return value
     return None
 
 
 def _groups(claims: Mapping[str, Any], path: str, delimiter: str | None) -> Iterator[str]:
-    found = _claim(claims, path)
+    """Yield the groups in the claim at `path`.
+
+    Raises AuthenticationFailed if they cannot all be read.
+    """
+    groups = _claim(claims, path)
     if _is_claim_stored_elsewhere(claims, path):
         raise token_error(
             f"the identity provider left the claim {path} out of the token, as Entra ID does for a "
             "user with many groups; let it send only the groups of this application, or use roles"
         )
-    if found is None:
+    if groups is None:
         return
-    if isinstance(found, str):  # some providers send a single group without a list
-        found = [group.strip() for group in found.split(delimiter)] if delimiter else [found]
-    if isinstance(found, list) and len(found) > GROUPS_MAX:
+    if isinstance(groups, str):  # some providers send a single group without a list
+        groups = [group.strip() for group in groups.split(delimiter)] if delimiter else [groups]
+    if isinstance(groups, list) and len(groups) > GROUPS_MAX:
         raise token_error(f"the claim {path} has more than {GROUPS_MAX} groups")
-    if not isinstance(found, list) or not all(
-        _is_text(group) or type(group) is int for group in found
+    if not isinstance(groups, list) or not all(
+        _is_text(group) or type(group) is int for group in groups
     ):
         raise token_error(f"the claim {path} is neither a group nor a list of groups")
-    yield from map(str, found)
+    yield from map(str, groups)
 
 
 def _is_claim_stored_elsewhere(claims: Mapping[str, Any], path: str) -> bool:

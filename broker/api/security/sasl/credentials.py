@@ -55,8 +55,8 @@ class Credentials:
     same messages as for a wrong password, after the same work. A decoy has to look the same at each
     attempt and on each broker. It is therefore derived from the name of the user and from a secret
     that all brokers have: a key of the oldest credential. The decoy copies the iteration count and
-    the salt format of a real credential, its *model*. These values depend on the tool that created
-    a user, so fixed values could reveal the decoy.
+    the salt format of a real credential, its *template*. These values depend on the tool that
+    created a user, so fixed values could reveal the decoy.
     """
 
     def __init__(self, cache: MetadataCache, tokens: TokenCredentials | None = None) -> None:
@@ -91,12 +91,12 @@ class Credentials:
     def decoy(self, user: str, mechanism: ScramMechanism) -> ScramCredential:
         """Return a decoy credential for a user who does not exist."""
         seed = self._decoy_seed(user)
-        _, model = self._decoy_template(seed)
-        salt = hashlib.shake_256(seed + bytes([mechanism])).digest(len(model.salt))
-        if model.salt.isalnum():  # Kafka's tools write the salt as a number in base 36.
+        _, template = self._decoy_template(seed)
+        salt = hashlib.shake_256(seed + bytes([mechanism])).digest(len(template.salt))
+        if template.salt.isalnum():  # Kafka's tools write the salt as a number in base 36.
             salt = bytes(_SALT_ALPHABET[byte % len(_SALT_ALPHABET)] for byte in salt)
         key = secrets.token_bytes(mechanism.key_bytes)
-        return ScramCredential(salt, key, key, model.iterations)
+        return ScramCredential(salt, key, key, template.iterations)
 
     def _decoy_seed(self, user: str) -> bytes:
         oldest = next(iter(self._cache.state.scram_credentials.values()), None)
@@ -107,14 +107,15 @@ class Credentials:
         """Return the real credential that a decoy resembles.
 
         The choice is reservoir sampling, driven by `seed`. Creating a user therefore changes the
-        model of few or no decoys. A decoy that changed would reveal that its user does not exist.
+        template of few or no decoys. A decoy that changed would reveal that its user does not
+        exist.
         """
-        found = _DEFAULT_DECOY_TEMPLATE
+        template = _DEFAULT_DECOY_TEMPLATE
         oldest = islice(self._cache.state.scram_credentials.items(), DECOY_TEMPLATES_MAX)
         for number, ((_, mechanism), credential) in enumerate(oldest, start=1):
             if seed[number] % number == 0:
-                found = mechanism, credential
-        return found
+                template = mechanism, credential
+        return template
 
 
 DERIVATION_THREADS: Final = 2

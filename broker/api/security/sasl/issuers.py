@@ -32,13 +32,13 @@ def issuers_of(settings: OAuthSettings) -> list[OAuthSettings]:
 
     Reads the issuers' files, and raises ConfigError if they are invalid.
     """
-    found = [settings, *(_read_issuer_file(path, settings) for path in settings.issuer_files)]
-    for issuer, other in combinations(found, 2):
+    issuers = [settings, *(_read_issuer_file(path, settings) for path in settings.issuer_files)]
+    for issuer, other in combinations(issuers, 2):
         if issuer.issuer == other.issuer:
             raise ConfigError(
                 f"{_ISSUER_FILES_SETTING}: the issuer {issuer.issuer} is named twice; remove one"
             )
-    return found
+    return issuers
 
 
 def _read_issuer_file(path: str, first: OAuthSettings) -> OAuthSettings:
@@ -63,10 +63,10 @@ def _read_issuer_file(path: str, first: OAuthSettings) -> OAuthSettings:
             raise ConfigError(
                 f"{_ISSUER_FILES_SETTING}: {path} lacks {name}; each issuer needs its own"
             )
-    shared = replace(first, keys_authority=None, issuer_files=(), allow_unsecured=False)
+    inherited = replace(first, keys_authority=None, issuer_files=(), allow_unsecured=False)
     if _NAME_PREFIX_SETTING in overrides:
-        shared = replace(shared, groups_prefix=None)
-    return override_with_values(shared, overrides)
+        inherited = replace(inherited, groups_prefix=None)
+    return override_with_values(inherited, overrides)
 
 
 def check_oauth_settings(

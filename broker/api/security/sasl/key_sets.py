@@ -131,25 +131,25 @@ def parse_keys(text: bytes) -> Keys:
         entries = None
     if not isinstance(entries, list):
         raise ValueError('it is no JSON Web Key Set, which has the form {"keys": […]}')
-    found: dict[str | None, list[TokenKey]] = {}
+    keys_by_id: dict[str | None, list[TokenKey]] = {}
     for entry in entries:
         if not isinstance(entry, dict) or entry.get("use", "sig") != "sig":
             continue
         allowed = _ALGORITHMS.get(str(entry.get("kty")), ())
-        named = entry.get("alg")
-        algorithms = tuple(algorithm for algorithm in allowed if named in (None, algorithm))
+        key_algorithm = entry.get("alg")
+        algorithms = tuple(algorithm for algorithm in allowed if key_algorithm in (None, algorithm))
         if not algorithms:
             continue
         try:
             key = TokenKey(_public_key(entry), algorithms)
         except (JoseError, KeyError, ValueError, TypeError):
             continue
-        found.setdefault(None, []).append(key)
+        keys_by_id.setdefault(None, []).append(key)
         if isinstance(key_id := entry.get("kid"), str):
-            found.setdefault(key_id, []).append(key)
-    if not found:
+            keys_by_id.setdefault(key_id, []).append(key)
+    if not keys_by_id:
         raise ValueError("it has no public key that can check signatures")
-    return {key_id: tuple(keys) for key_id, keys in found.items()}
+    return {key_id: tuple(keys) for key_id, keys in keys_by_id.items()}
 
 
 def _public_key(entry: Mapping[str, Any]) -> jwk.Key:

@@ -78,10 +78,10 @@ class BearerTokenValidator:
         try:
             _verify(token, keys)
         except AuthenticationFailed:
-            newer = await self._keys.find(token.key_id, anew=True)
-            if newer is keys:
+            reloaded_keys = await self._keys.find(token.key_id, anew=True)
+            if reloaded_keys is keys:
                 raise
-            _verify(token, newer)
+            _verify(token, reloaded_keys)
 
 
 def _verify(token: WebToken, keys: Sequence[TokenKey]) -> None:
@@ -129,14 +129,15 @@ class OAuthBearerExchange:
         """
         if not self._others:
             return self._first
-        named = parse_token(token).claims.get("iss")
+        claimed_issuer = parse_token(token).claims.get("iss")
         for validator in (self._first, *self._others):
-            if validator.settings.issuer == named:
+            if validator.settings.issuer == claimed_issuer:
                 return validator
         if self._first.settings.allow_unsecured:
             return self._first
         raise wrong_issuer_error(
-            named, (validator.settings.issuer for validator in (self._first, *self._others))
+            claimed_issuer,
+            (validator.settings.issuer for validator in (self._first, *self._others)),
         )
 
 

@@ -53,10 +53,10 @@ class PlainExchange:
         salted = await self._derivations.salted(
             mechanism, password, expected.salt, expected.iterations, self.host
         )
-        found = ScramCredential.from_salted_password(
+        presented = ScramCredential.from_salted_password(
             mechanism, salted, expected.salt, expected.iterations
         )
-        if not hmac.compare_digest(found.stored_key, expected.stored_key):
+        if not hmac.compare_digest(presented.stored_key, expected.stored_key):
             cause = (
                 "the user does not exist" if credential is None else f"wrong password of {user!r}"
             )

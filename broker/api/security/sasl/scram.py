@@ -44,6 +44,7 @@ class _PendingChallenge:
     header: bytes
     nonce: str
     messages: str
+    """The client's first message without its header, and the challenge. The proof signs both."""
     credential: ScramCredential
 
 
@@ -65,6 +66,7 @@ class ScramExchange:
         self._pending_challenge: _PendingChallenge | None = None
         self.user = ""
         self._token: TokenCredential | None = None
+        # The cause that is logged if the authentication fails.
         self._cause = ""
 
     async def step(self, token: bytes) -> Challenge | VerifiedIdentity:
@@ -153,12 +155,14 @@ class ScramExchange:
         transcript = f"{challenged.messages},{final['signed']}".encode()
         if not credential.accepts(self._mechanism, transcript, b64decode(final["proof"])):
             raise self._refusal()
-        last = b"v=" + b64encode(credential.server_proof(self._mechanism, transcript))
+        server_final_message = b"v=" + b64encode(
+            credential.server_proof(self._mechanism, transcript)
+        )
         if token is None:
-            return VerifiedIdentity(f"User:{self.user}", last)
+            return VerifiedIdentity(f"User:{self.user}", server_final_message)
         return VerifiedIdentity(
             token.owner,
-            last,
+            server_final_message,
             token.expires_timestamp_ms,
             by_token=True,
             groups=token.groups,

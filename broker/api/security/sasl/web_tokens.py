@@ -28,6 +28,7 @@ class WebToken:
     key_id: str | None
     claims: dict[str, Any]
     signed: bytes
+    """The bytes that the signature covers: the encoded header and payload."""
     signature: bytes
 
 
@@ -76,8 +77,8 @@ def check_signed(claims: Mapping[str, Any], settings: OAuthSettings, now_s: floa
 
 
 def wrong_issuer_error(found: object, expected: Iterable[str | None]) -> AuthenticationFailed:
-    known = " or ".join(map(repr, expected))
-    return token_error(f"the token has another issuer: {loggable(found)}, expected {known}")
+    expected_text = " or ".join(map(repr, expected))
+    return token_error(f"the token has another issuer: {loggable(found)}, expected {expected_text}")
 
 
 def _require_claims(claims: Mapping[str, Any], *names: str) -> None:
@@ -89,6 +90,9 @@ def _require_claims(claims: Mapping[str, Any], *names: str) -> None:
 def _check_times(
     claims: Mapping[str, Any], starts: Iterable[str], now_s: float, skew_s: float
 ) -> None:
+    """Check that the token has not expired, and that no claim named in `starts` is in the
+    future.
+    """
     if any(name in claims and _time_claim(claims, name) > now_s + skew_s for name in starts):
         raise token_error("the token is not valid yet; compare the clocks")
     if _time_claim(claims, "exp") <= now_s - skew_s:
@@ -107,19 +111,21 @@ def _check_audience(found: object, expected: tuple[str, ...]) -> None:
         raise token_error("the token lacks a claim: aud")
     names = found if isinstance(found, list) else [found]
     if not all(isinstance(name, str) for name in names) or set(names).isdisjoint(expected):
-        known = " or ".join(map(repr, expected))
-        raise token_error(f"the token is for another audience: {loggable(found)}, expected {known}")
+        expected_text = " or ".join(map(repr, expected))
+        raise token_error(
+            f"the token is for another audience: {loggable(found)}, expected {expected_text}"
+        )
 
 
 def _decode_json_object(part: bytes, name: str) -> dict[str, Any]:
     data = _decode_base64url(part, name)
     try:
-        found = json.loads(data)
+        parsed = json.loads(data)
     except (ValueError, RecursionError):
-        found = None
-    if not isinstance(found, dict):
+        parsed = None
+    if not isinstance(parsed, dict):
         raise _malformed_error(f"its {name} is not a JSON object")
-    return found
+    return parsed
 
 
 def _decode_base64url(part: bytes, name: str) -> bytes:
