@@ -72,6 +72,7 @@ async def alter_resources(
     Raises POLICY_VIOLATION if there are too many resources.
     """
     pairs = list(wanted)
+    # Raise POLICY_VIOLATION if the request has too many resources.
     check_count(pairs, "resources")
     counts = Counter((resource.resource_type, resource.resource_name) for resource, _ in pairs)
     outcomes = []
@@ -135,6 +136,9 @@ def response_entries(
 
 
 def _check_changes(resource: Resource, changes: Sequence[ConfigChange]) -> None:
+    """Raise a ProtocolError for an invalid resource name, too many changes, or a repeated
+    setting.
+    """
     check_name(resource.resource_type, resource.resource_name)
     check_count(changes, "settings")
     counts = Counter(change.key for change in changes)

@@ -148,6 +148,7 @@ class ConfigView:
 
     def __init__(self, node_id: int, settings: object, state: ClusterState) -> None:
         self._file_settings = broker_settings(settings)
+        # The run-time values of this broker, and those for all brokers.
         self._broker_overrides = _broker_values(state, str(node_id))
         self._cluster_values = _broker_values(state, ALL_BROKERS)
         # As in Kafka (KIP-966), the cluster always has this default.
@@ -156,7 +157,8 @@ class ConfigView:
                 MIN_INSYNC_REPLICAS, str(state.default_min_insync_replicas)
             )
         for name in (*self._broker_overrides, *self._cluster_values, CORDONED_LOG_DIRS.name):
-            # The setting exists only at run time, or only in Kafka.
+            # The file's settings lack a setting that exists only at run time, or only in Kafka. Add
+            # it with its default.
             if name not in self._file_settings:
                 self._file_settings[name] = _default_setting(RUN_TIME_BROKER_CONFIGS[name])
         self._file_settings[VERSION_SETTING] = BrokerSetting(
@@ -200,17 +202,19 @@ class ConfigView:
         As in Kafka, the full list omits a throttle that nobody has set. Otherwise tools would
         mistake the default value for a throttle that somebody forgot to remove.
         """
-        known = self._file_settings.keys() | {
+        known_names = self._file_settings.keys() | {
             name
             for name, canonical_name in _CANONICAL_NAME_BY_ALIAS.items()
             if canonical_name in self._file_settings
         }
-        wanted = known if names is None else [name for name in names if name in known]
+        selected_names = (
+            known_names if names is None else [name for name in names if name in known_names]
+        )
         entries = [
             self._derived_entry(name)
             if name in _CANONICAL_NAME_BY_ALIAS
             else self._broker_entry(self._file_settings[name])
-            for name in sorted(wanted)
+            for name in sorted(selected_names)
         ]
         if names is not None:
             return entries
@@ -224,13 +228,13 @@ class ConfigView:
         self, names: Iterable[str] | None
     ) -> list[DescribeConfigsResourceResult]:
         """Return only the settings that were changed for all brokers at run time."""
-        wanted = (
+        selected_names = (
             self._cluster_values
             if names is None
             else [name for name in names if name in self._cluster_values]
         )
         entries = []
-        for name in sorted(wanted):
+        for name in sorted(selected_names):
             config = RUN_TIME_BROKER_CONFIGS[name]
             value = self._cluster_values[name]
             entries.append(
@@ -246,6 +250,7 @@ class ConfigView:
         return entries
 
     def _broker_entry(self, setting: BrokerSetting) -> DescribeConfigsResourceResult:
+        """Return the entry for one setting of this broker. The value of a secret is omitted."""
         default = None if setting.required else setting.default
         synonyms = self._synonyms(setting.name, default)
         if setting.required:
@@ -274,6 +279,7 @@ class ConfigView:
         canonical_name, factor = KAFKA_ALIASES[name]
         entry = self._broker_entry(self._file_settings[canonical_name])
         value = str(min(int(entry.value or 0) // factor, _INT_MAX))  # -1 stays -1
+        # The sources of run-time values have lower numbers than that of the file.
         source = max(entry.config_source, _SOURCE_STATIC_BROKER)
         return DescribeConfigsResourceResult(
             name=name,
@@ -301,8 +307,10 @@ class ConfigView:
                     name, self._cluster_values[name], _SOURCE_DYNAMIC_DEFAULT_BROKER
                 )
             )
-        file = self._file_settings.get(name)
-        value = self._election_defaults.get(name, None if file is None else file.value)
+        file_setting = self._file_settings.get(name)
+        value = self._election_defaults.get(
+            name, None if file_setting is None else file_setting.value
+        )
         if value is not None and value != default:
             synonyms.append(DescribeConfigsSynonym(name, value, _SOURCE_STATIC_BROKER))
         synonyms.append(DescribeConfigsSynonym(name, default, _SOURCE_DEFAULT))
@@ -310,6 +318,7 @@ class ConfigView:
 
 
 def _public_text(value: object) -> str | None:
+    """Return a setting's value as text, without any secrets in it."""
     text = text_of(value)
     return text and without_secrets(text)
 
@@ -327,6 +336,7 @@ def _broker_values(state: ClusterState, name: str) -> dict[str, str]:
 
 
 def _reported_value(config: ConfigSpec, value: str) -> str:
+    """Return the value in its canonical form, or truncated if it is too long."""
     if len(value) > VALUE_CHARACTERS_MAX:
         return f"{value[:_TRUNCATED_CHARACTERS]}…"
     return config.canonical(value)
@@ -337,13 +347,13 @@ def broker_settings(settings: object) -> dict[str, BrokerSetting]:
 
     `settings` is an object of a settings class.
     """
-    found = values(settings)
+    configured_values = values(settings)
     return {
         name: BrokerSetting(
             name,
             spec.documentation,
             _PASSWORD_TYPE if spec.secret else spec.config_type.value,
-            _public_text(found.get(name, spec.default)),
+            _public_text(configured_values.get(name, spec.default)),
             text_of(spec.default),
             spec.required,
             spec.secret,

@@ -17,6 +17,9 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 
 def _bound_names(name: str) -> tuple[str, str]:
+    """Return the names of the broker's settings for the minimum and the maximum of a group's
+    setting.
+    """
     kind, _, rest = name.partition(".")
     return f"group.{kind}.min.{rest}", f"group.{kind}.max.{rest}"
 
@@ -67,18 +70,21 @@ class GroupBounds:
         `kept` has the group's stored settings to which the changes apply. It is empty if the
         request replaces all settings.
         """
-        after = dict(kept)
+        new_settings = dict(kept)
         for change in changes:
-            after.pop(change.key, None)
+            new_settings.pop(change.key, None)
             if change.operation is ConfigOperation.SET and change.key in _BOUNDS:
                 config = group_configs.GROUP_CONFIGS[change.key]
-                after[change.key] = text = config.canonical(change.value or "")
+                new_settings[change.key] = text = config.canonical(change.value or "")
                 if config.fault(text) is not None:
                     return  # the value is malformed, and the controller reports that error
                 self._check_value(change.key, int(text))
         for names in _TIMEOUT_AND_HEARTBEAT_NAMES:
             if any(change.key in names for change in changes):
-                pair = {name: after.get(name, str(self._values[f"group.{name}"])) for name in names}
+                pair = {
+                    name: new_settings.get(name, str(self._values[f"group.{name}"]))
+                    for name in names
+                }
                 if (fault := group_configs.group_configs_fault(pair)) is not None:
                     raise ProtocolError(ErrorCode.INVALID_CONFIG, fault)
 

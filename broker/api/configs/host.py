@@ -44,9 +44,9 @@ def _find_volatile_folders(folders: tuple[str, ...]) -> Future[tuple[str, ...]]:
     The future is cached, so that a disk that hangs occupies only one thread.
     """
     thread = ThreadPoolExecutor(1, "host")
-    found = thread.submit(lambda: tuple(filter(_is_volatile, folders)))
+    volatile_folders = thread.submit(lambda: tuple(filter(_is_volatile, folders)))
     thread.shutdown(wait=False)
-    return found
+    return volatile_folders
 
 
 def _is_volatile(folder: str) -> bool:

@@ -94,6 +94,7 @@ def alter_loggers(
             "that of its parent" if level == logging.NOTSET else _level_name(level),
         )
         loggers[name].setLevel(level)
+    # Connections cache whether they log requests. Make them decide again.
     resolved.invalidate()
 
 
@@ -105,10 +106,10 @@ def _loggers() -> dict[str, logging.Logger]:
         if name.partition(".")[0] in PACKAGES
     }
     names |= {KAFKA_LOGGER_NAME: KAFKA_LOGGER_NAME, **ALIASES}
-    found = {name: logging.getLogger(target) for name, target in names.items()}
+    loggers = {name: logging.getLogger(target) for name, target in names.items()}
     for package in PACKAGES:
-        found[package].parent = found[KAFKA_LOGGER_NAME]
-    return {ROOT: logging.getLogger(), **found}
+        loggers[package].parent = loggers[KAFKA_LOGGER_NAME]
+    return {ROOT: logging.getLogger(), **loggers}
 
 
 def _level_name(level: int) -> str:
@@ -125,6 +126,7 @@ def _check_node(node_id: int, resource_name: str) -> None:
 
 
 def _requested_level(change: ConfigChange, loggers: Mapping[str, logging.Logger]) -> int:
+    """Return the Python log level that a change sets. NOTSET means the parent's level."""
     if change.operation not in (ConfigOperation.SET, ConfigOperation.DELETE):
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,

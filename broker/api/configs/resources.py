@@ -42,10 +42,10 @@ def kind_of(resource_type: int) -> str:
     try:
         return KINDS_BY_TYPE[resource_type]
     except KeyError:
-        known = ", ".join(f"{kind} ({number})" for number, kind in KINDS_BY_TYPE.items())
+        supported_types = ", ".join(f"{kind} ({number})" for number, kind in KINDS_BY_TYPE.items())
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,
-            f"resource type {resource_type} has no settings here; these have: {known}",
+            f"resource type {resource_type} has no settings here; these have: {supported_types}",
         ) from None
 
 
@@ -68,10 +68,12 @@ def check_access(
 
     Brokers, loggers and subscriptions need the right on the cluster resource.
     """
-    protected = {TOPIC_TYPE: ResourceType.TOPIC, GROUP_TYPE: ResourceType.GROUP}.get(resource_type)
-    if protected is None:
-        protected, name = ResourceType.CLUSTER, CLUSTER_NAME
-    Permission(authorizer, session, Access(operation, protected)).check(name)
+    acl_resource_type = {TOPIC_TYPE: ResourceType.TOPIC, GROUP_TYPE: ResourceType.GROUP}.get(
+        resource_type
+    )
+    if acl_resource_type is None:
+        acl_resource_type, name = ResourceType.CLUSTER, CLUSTER_NAME
+    Permission(authorizer, session, Access(operation, acl_resource_type)).check(name)
 
 
 def check_name(resource_type: int, name: str) -> None:

@@ -54,17 +54,17 @@ def check_tiering(
     if not is_tiered({REMOTE_STORAGE_ENABLE: changed.get(REMOTE_STORAGE_ENABLE) or ""}):
         return
     state = broker.metadata.state
-    before = state.configs.get((TOPIC, topic), {})
-    if is_tiered(before):
+    old_settings = state.configs.get((TOPIC, topic), {})
+    if is_tiered(old_settings):
         return
     if broker.archive is None:
         raise ProtocolError(
             ErrorCode.INVALID_CONFIG,
             f"{REMOTE_STORAGE_ENABLE} needs an archive: set ottla.archive.url on every broker",
         )
-    after = changed if replace_all else {**before, **changed}
+    new_settings = changed if replace_all else {**old_settings, **changed}
     effective = effective_topic_configs(
-        {name: value for name, value in after.items() if value is not None},
+        {name: value for name, value in new_settings.items() if value is not None},
         topic_defaults(state.dynamic_broker_configs(broker.node_id)),
         broker.settings.control.topic_defaults,
     )

@@ -44,6 +44,7 @@ class MetadataResponseCache:
         self._offset: int | None = None
         self._entries_max = entries_max
         self._bytes_max = bytes_max
+        # Let the node's memory budget empty this cache when memory is short.
         budget.register_cache(self._clear)
 
     def __len__(self) -> int:

@@ -92,6 +92,7 @@ class PeerCheck:
         return None
 
     def _is_due(self, broker_id: int, now_ms: int) -> bool:
+        """Return whether this is another unfenced broker without a recent check."""
         if broker_id == self._node_id:
             return False
         if now_ms - self._checked_ms.get(broker_id, -CHECK_VALID_MS) < CHECK_VALID_MS:
@@ -100,6 +101,9 @@ class PeerCheck:
         return broker is not None and not broker.fenced
 
     async def _check(self, requested: set[int], due: list[int]) -> None:
+        """Connect to the `due` brokers, then wait briefly until the dead `requested` ones are
+        fenced.
+        """
         async with asyncio.TaskGroup() as group:
             for broker_id in due:
                 group.create_task(self._dial(broker_id))
@@ -114,10 +118,15 @@ class PeerCheck:
     def _wait_ms(self, dead: Iterable[int]) -> int:
         """Return how long a response may still wait until these brokers are fenced."""
         now_ms = self._clock.now_ms()
-        found = (self._found_ms.get(broker_id, now_ms - FENCE_WAIT_MS_MAX) for broker_id in dead)
-        return max((max(0, at_ms + FENCE_WAIT_MS_MAX - now_ms) for at_ms in found), default=0)
+        found_dead_times_ms = (
+            self._found_ms.get(broker_id, now_ms - FENCE_WAIT_MS_MAX) for broker_id in dead
+        )
+        return max(
+            (max(0, at_ms + FENCE_WAIT_MS_MAX - now_ms) for at_ms in found_dead_times_ms), default=0
+        )
 
     async def _dial(self, broker_id: int) -> None:
+        """Try one connection to a broker, and record whether it was refused."""
         broker = self._metadata.state.brokers.get(broker_id)
         if broker is None:
             return
@@ -163,8 +172,8 @@ class CachingRefusalProbe:
     async def __call__(self, host: str, port: int) -> bool:
         if _is_address(host):
             return await self._refuses(host, port)
-        known = self._addresses(host)
-        if known is not None and not await self._all_refuse(known, port):
+        cached_addresses = self._addresses(host)
+        if cached_addresses is not None and not await self._all_refuse(cached_addresses, port):
             return False
         look_up = self._look_ups.get(host)
         if look_up is None:
@@ -173,6 +182,7 @@ class CachingRefusalProbe:
         return look_up.done() and await self._all_refuse(self._addresses(host) or [], port)
 
     def _addresses(self, host: str) -> list[str] | None:
+        """Return the cached addresses of a name, or None if they are unknown or have expired."""
         until_ms, addresses = self._address_cache.get(host, (0, []))
         return addresses if self._clock.now_ms() < until_ms else None
 
@@ -183,16 +193,20 @@ class CachingRefusalProbe:
     async def _look_up(self, host: str) -> None:
         try:
             loop = asyncio.get_running_loop()
-            found = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+            address_infos = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError):  # UnicodeError: an invalid name
-            found = []
+            address_infos = []
         finally:
             del self._look_ups[host]
         now_ms = self._clock.now_ms()
         self._address_cache = {
-            name: known for name, known in self._address_cache.items() if now_ms < known[0]
+            name: cache_entry
+            for name, cache_entry in self._address_cache.items()
+            if now_ms < cache_entry[0]
         }
-        addresses = list(dict.fromkeys(str(where[0]) for *_, where in found))
+        addresses = list(
+            dict.fromkeys(str(socket_address[0]) for *_, socket_address in address_infos)
+        )
         self._address_cache[host] = now_ms + ADDRESS_TTL_MS, addresses
 
 

@@ -85,23 +85,25 @@ def refer_client_to_other_brokers(
     Returns whether the client must ask another broker. `serves_partition` is whether clients can
     still read at least one partition that this broker leads.
     """
+    # A broker is *cut off* if another broker reports it as fenced, or most brokers are silent.
     is_useless = verdict.is_cut_off and not serves_partition
-    must_leave = is_useless
+    must_ask_another_broker = is_useless
     for topic in paced(response.topics):
+        # `confirms_absence` is whether this broker may report that a topic does not exist.
         if topic.error_code in _UNKNOWN_TOPIC_CODES and not verdict.confirms_absence:
-            topic.error_code, must_leave = int(ErrorCode.LEADER_NOT_AVAILABLE), True
+            topic.error_code, must_ask_another_broker = int(ErrorCode.LEADER_NOT_AVAILABLE), True
         for entry in paced(topic.partitions):
             if entry.leader_id != verdict.node_id:
-                must_leave |= not (
+                must_ask_another_broker |= not (
                     verdict.is_metadata_current or verdict.agrees_with(entry.leader_id)
                 )
                 continue
             partition = state.partition(topic.topic_id, entry.partition_index)
             if partition is None or not verdict.allows_committed_access(state, partition):
                 entry.leader_id, entry.error_code = -1, int(ErrorCode.LEADER_NOT_AVAILABLE)
-                must_leave = True
+                must_ask_another_broker = True
     others = [broker for broker in response.brokers if broker.node_id != verdict.node_id]
-    if must_leave and others:
+    if must_ask_another_broker and others:
         response.controller_id = others[0].node_id
         response.brokers = others if is_useless else response.brokers
-    return must_leave
+    return must_ask_another_broker

@@ -143,6 +143,7 @@ async def preload_handlers() -> None:
         if isinstance(handler, LazyHandler):
             await asyncio.sleep(PRELOAD_PAUSE_SECONDS)
     try:
+        # `all_kinds` imports the code of every kind of group.
         await compute_in_thread(all_kinds)
     except Exception:
         logger.exception("cannot load the rare kinds of groups")

@@ -57,6 +57,7 @@ CONTROLLER_TIMEOUT_MS: Final = 30_000
 def describe(
     services: BrokerServices, context: RequestContext, request: DescribeAclsRequest
 ) -> DescribeAclsResponse:
+    """Return the ACLs that match the request's filter, grouped by resource."""
     if services.authorizer.allows_all:
         raise no_authorizer_error("No Authorizer is configured on the broker")
     acl_filter = _parse_filter(
@@ -87,6 +88,7 @@ def describe(
 async def create(
     services: BrokerServices, context: RequestContext, request: CreateAclsRequest
 ) -> CreateAclsResponse:
+    """Send the valid ACLs to the controller, and return a result for each requested ACL."""
     if services.authorizer.allows_all:
         raise no_authorizer_error()
     check_count(request.creations, "access control entries")
@@ -113,11 +115,14 @@ def fail_create(
 async def delete(
     services: BrokerServices, context: RequestContext, request: DeleteAclsRequest
 ) -> DeleteAclsResponse:
+    """Delete the ACLs that match each filter, and return them for each filter."""
     if services.authorizer.allows_all:
         raise no_authorizer_error()
     check_count(request.filters, "filters")
     filters = [_parse_deletion_filter(requested) for requested in paced(request.filters)]
-    valid = [acl_filter for acl_filter in filters if isinstance(acl_filter, AclFilter)]
+    valid_filters = [acl_filter for acl_filter in filters if isinstance(acl_filter, AclFilter)]
+    # The controller needs a second filter to match subjects. Add one for each filter of any type,
+    # and merge its result into that of the original below.
     subject_filters = {}
     if (
         _supports_subject_acls(context.session)
@@ -125,16 +130,16 @@ async def delete(
     ):
         subject_filters = {
             index: replace(acl_filter, resource=ResourceType.SUBJECT)
-            for index, acl_filter in enumerate(paced(valid))
+            for index, acl_filter in enumerate(paced(valid_filters))
             if acl_filter.resource is ResourceType.ANY
         }
     call = services.controller.acls.delete(
-        [*valid, *subject_filters.values()], CONTROLLER_TIMEOUT_MS
+        [*valid_filters, *subject_filters.values()], CONTROLLER_TIMEOUT_MS
     )
     outcomes = list(await await_controller(call, CONTROLLER_TIMEOUT_MS))
-    for index, subject_result in zip(subject_filters, outcomes[len(valid) :], strict=True):
-        worst = subject_result if subject_result.code else outcomes[index]
-        outcomes[index] = worst._replace(
+    for index, subject_result in zip(subject_filters, outcomes[len(valid_filters) :], strict=True):
+        reported_result = subject_result if subject_result.code else outcomes[index]
+        outcomes[index] = reported_result._replace(
             removed=(*outcomes[index].removed, *subject_result.removed)
         )
     controller_results = iter(outcomes)
@@ -163,10 +168,10 @@ def _supports_subject_acls(session: Session) -> bool:
     """Whether the client can read SUBJECT: Ottla's web console, or its client from version 0.3."""
     if session.mechanism == "HTTP":
         return True
-    found = re.match(r"ottla-python/([0-9]{1,4})\.([0-9]{1,4})", session.client_software)
-    if found is None:
+    match = re.match(r"ottla-python/([0-9]{1,4})\.([0-9]{1,4})", session.client_software)
+    if match is None:
         return False
-    major, minor = map(int, found.groups())
+    major, minor = map(int, match.groups())
     return (major, minor) >= (0, 3)
 
 
@@ -187,6 +192,7 @@ def _parse_creation(creation: AclCreation) -> Acl | AclResult:
 
 
 def _parse_deletion_filter(requested: DeleteAclsFilter) -> AclFilter | AclResult:
+    """Return the filter, or its error if a type is unknown."""
     try:
         return _parse_filter(
             requested.resource_type_filter,

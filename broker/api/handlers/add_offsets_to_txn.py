@@ -31,12 +31,14 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: AddOffsetsToTxnRequest
 ) -> AddOffsetsToTxnResponse:
     try:
+        # Create __consumer_offsets if it does not exist.
         await services.groups.topic.ensure()
         partition = services.groups.partition_of(request.group_id)
         if partition is None:
             raise ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
         transactions = services.transactions
         identity = ProducerIdentity(request.producer_id, request.producer_epoch)
+        # Refuse a stale request from an older connection of the producer.
         check_not_late(transactions.connections, context, request.transactional_id, identity)
         codes = await transactions.add_partitions(
             request.transactional_id, identity, [(TOPIC, partition.index)]
@@ -45,6 +47,7 @@ async def handle(
         code = fenced_code_for_version(error.code, is_new=context.api_version >= 2)
         return AddOffsetsToTxnResponse(error_code=int(code))
     session = context.session
+    # The broker notices the offsets only if transactions are verified (KIP-890).
     if codes[0] is ErrorCode.NONE and is_librdkafka(session) and services.admissions.verifies:
         has_coordinator = partial(_has_coordinator, services, request.group_id)
         services.awaited_offsets.expect(request.transactional_id, session, has_coordinator)

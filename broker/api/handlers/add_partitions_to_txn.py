@@ -105,7 +105,7 @@ def _add_partitions(
         identity = ProducerIdentity(requested.producer_id, requested.producer_epoch)
         if (
             context.api_version < _BATCHED_VERSION
-        ):  # only a producer's own requests count as its newest connection
+        ):  # brokers are exempt from the check for stale connections
             check_not_late(transactions.connections, context, requested.transactional_id, identity)
         added = transactions.add_partitions(
             requested.transactional_id, identity, partitions, verify_only=requested.verify_only
@@ -121,6 +121,7 @@ async def _await_result(
     added: asyncio.Future[list[ErrorCode]] | None,
     version: int,
 ) -> AddPartitionsToTxnResult:
+    """Return the result of one transaction. `added` is None if `faults` prevented the attempt."""
     if added is None:
         codes = {p: faults.get(p, ErrorCode.OPERATION_NOT_ATTEMPTED) for p in paced(partitions)}
         return _result(requested, codes)

@@ -55,11 +55,16 @@ async def handle(
         outcomes = await await_controller(call, CONTROLLER_TIMEOUT_MS)
     except ProtocolError as error:
         return fail(request, context.api_version, error.code, error.message)
-    decided = iter(outcomes)
+    controller_results = iter(outcomes)
     return wire.AlterClientQuotasResponse(
         entries=[
             _entry(
-                entry, *(_DUPLICATE_QUOTA_ERROR if _names_a_quota_twice(entry) else next(decided))
+                entry,
+                *(
+                    _DUPLICATE_QUOTA_ERROR
+                    if _names_a_quota_twice(entry)
+                    else next(controller_results)
+                ),
             )
             for entry in request.entries
         ]

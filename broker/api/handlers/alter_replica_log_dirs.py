@@ -36,11 +36,13 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: AlterReplicaLogDirsRequest
 ) -> AlterReplicaLogDirsResponse:
     moves = services.replicas.log_moves
+    # The accepted moves. Each is confirmed below, after it has been stored.
     accepted: dict[tuple[str, int], tuple[PartitionKey, LogDirectory | None]] = {}
 
     def request_move(topic: str, index: int, path: str) -> ErrorCode:
-        found = services.replicas.maybe_partition(topic, index)
-        key = None if found is None else (found.topic_id, index)
+        """Request the move of one replica to the directory `path`, and return its error code."""
+        replica = services.replicas.maybe_partition(topic, index)
+        key = None if replica is None else (replica.topic_id, index)
         try:
             target = moves.request(topic, index, key, path)
         except ProtocolError as error:
@@ -70,8 +72,8 @@ async def handle(
 
 
 def _partition_exists(services: BrokerServices, topic: str, index: int) -> bool:
-    known = services.metadata.state.topic_named(topic)
-    return known is not None and 0 <= index < len(known.partitions)
+    topic_metadata = services.metadata.state.topic_named(topic)
+    return topic_metadata is not None and 0 <= index < len(topic_metadata.partitions)
 
 
 def fail(

@@ -35,13 +35,16 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: AlterShareGroupOffsetsRequest
 ) -> AlterShareGroupOffsetsResponse:
     may_read = Permission(services.authorizer, context.session, _READ_TOPIC)
-    known = services.groups.topics_view().topics
+    # The id and the partition count of each topic, by name.
+    topics_by_name = services.groups.topics_view().topics
     start_offsets: dict[ShareKey, int | None] = {}
     topics = []
     for requested in request.topics:
         name = requested.topic_name
         is_allowed = may_read.covers(name)
-        topic_id, count = known[name] if is_allowed and name in known else (NIL_UUID, 0)
+        topic_id, count = (
+            topics_by_name[name] if is_allowed and name in topics_by_name else (NIL_UUID, 0)
+        )
         partitions = []
         for partition in paced(requested.partitions):
             index, offset = partition.partition_index, partition.start_offset

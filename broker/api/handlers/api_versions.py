@@ -61,6 +61,7 @@ _SUPPORTED_FEATURES: Final = (
         for name, level in {**DEPENDENT_FEATURES, **IMPLIED_LEVELS}.items()
     ),
 )
+"""The range of levels that this release supports for each feature."""
 _SOFTWARE_PATTERN: Final = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 
 
@@ -75,6 +76,7 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
     def handle(
         services: BrokerServices, context: RequestContext, request: ApiVersionsRequest
     ) -> ApiVersionsResponse:
+        # This special software name asks for a list that includes OttlaCall.
         asks_for_calls = request.client_software_name == SOFTWARE_NAME
         if context.api_version >= 3 and not asks_for_calls:
             name, version = request.client_software_name, request.client_software_version

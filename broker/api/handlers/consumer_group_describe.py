@@ -54,6 +54,7 @@ def handle(
 ) -> Reply[ConsumerGroupDescribeResponse]:
     if not services.settings.groups.allows("consumer"):
         return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
+    # Ask the coordinator about each group. `outcomes` yields each id with its result or error.
     outcomes = submit_each(request.group_ids, lambda i: services.groups.ask(DescribeConsumers(i)))
     return _respond(services, context, request, outcomes)
 

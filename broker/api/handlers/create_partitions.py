@@ -47,9 +47,12 @@ async def handle(
     for topic in paced(request.topics):
         if topic.name in duplicates:
             continue
-        known = services.metadata.state.topic_named(topic.name)
+        existing_topic = services.metadata.state.topic_named(topic.name)
         try:
-            quota.charge(topic.name, 0 if known is None else topic.count - len(known.partitions))
+            quota.charge(
+                topic.name,
+                0 if existing_topic is None else topic.count - len(existing_topic.partitions),
+            )
         except ProtocolError as error:
             results.append(_result(topic.name, error.code, error.message))
             continue

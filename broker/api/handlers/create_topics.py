@@ -74,6 +74,7 @@ async def handle(
             continue
         try:
             new_topic = _new_topic(topic)
+            # Refuse tiered storage if this broker cannot provide it for the topic.
             check_tiering(services, topic.name, new_topic.configs, replace_all=True)
             if UNDELETE in new_topic.configs:
                 new_topic = undeletion_of(services, context.session, new_topic)
@@ -116,6 +117,7 @@ def fail(
 
 
 def _new_topic(topic: CreatableTopic) -> NewTopic:
+    """Convert a requested topic for the controller. Raises ProtocolError if it is malformed."""
     if topic.name == _RESERVED_TOPIC:
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,
@@ -164,6 +166,10 @@ def _result(
     may_describe: Permission,
     sources: Mapping[str, int],
 ) -> CreatableTopicResult:
+    """Return one topic's entry.
+
+    `sources` has the config source of each setting that the request did not set.
+    """
     if result.code != ErrorCode.NONE:
         return _error_result(result.name, result.code, result.message)
     if not may_describe.covers(result.name):

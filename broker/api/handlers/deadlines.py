@@ -39,12 +39,14 @@ class Deadlines:
     def __init__(self) -> None:
         self._by_timeout: defaultdict[int, OrderedDict[Expiring, float]] = defaultdict(OrderedDict)
         self._timer: asyncio.TimerHandle | None = None
+        # The loop's time at which the timer fires, or infinity if there is no timer.
         self._due_s = math.inf
 
     def __len__(self) -> int:
         return sum(map(len, self._by_timeout.values()))
 
     def add(self, request: Expiring, timeout_ms: int) -> None:
+        """Call the request's `expire` after `timeout_ms`, unless it is discarded before."""
         deadline_s = asyncio.get_running_loop().time() + timeout_ms / 1000
         self._by_timeout[timeout_ms][request] = deadline_s
         if deadline_s + CHECK_INTERVAL_SECONDS_MIN < self._due_s:

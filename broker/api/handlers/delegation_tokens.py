@@ -223,6 +223,7 @@ async def _acting_principal(
 
 
 def _check_allowed(context: RequestContext) -> None:
+    """Refuse a client that has not authenticated, or has authenticated with a delegation token."""
     session = context.session
     if session.mechanism is None or session.by_token:
         raise ProtocolError(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)

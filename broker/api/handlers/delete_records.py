@@ -52,6 +52,8 @@ _LOCAL_DISK_WAIT_MS_MAX: Final = 5_000
 
 @dataclass(frozen=True, slots=True)
 class _RequestedDeletion:
+    """A validated deletion that has not begun. `result` is its entry in the response."""
+
     partition: Partition
     offset: int
     result: DeleteRecordsPartitionResult
@@ -72,8 +74,8 @@ class _Deletion:
     @property
     def waits_for_own_disk(self) -> bool:
         """Whether the deletion waits only for this broker's disk, and for no other broker."""
-        followers = self.partition.machine.low_watermark_of_followers
-        return not self.done.done() and followers >= self.log_start
+        followers_low_watermark = self.partition.machine.low_watermark_of_followers
+        return not self.done.done() and followers_low_watermark >= self.log_start
 
 
 def handle(
@@ -91,6 +93,7 @@ def handle(
                 partition = services.replicas.partition(topic.name, requested.partition_index)
                 if partition.internal:
                     raise ProtocolError(ErrorCode.INVALID_TOPIC_EXCEPTION)
+                # Refuse topics that are read-only or protected from deletion.
                 services.metadata.state.check_writable(partition.topic_id)
                 check_unprotected(services.metadata.state, topic.name)
                 deletion = _RequestedDeletion(
@@ -123,14 +126,18 @@ async def _delete_tiered(
     tiered: list[_RequestedDeletion],
     timeout_ms: int,
 ) -> DeleteRecordsResponse:
+    """Have the controller store the floors, then delete the local records and await the
+    response.
+    """
     floors: dict[tuple[Uuid, int], int] = {}
     for deletion in paced(tiered):
         key = (deletion.partition.topic_id, deletion.partition.index)
         floors[key] = max(deletion.offset, floors.get(key, 0))
-    floor_ms = max(timeout_ms, _LOCAL_DISK_WAIT_MS_MAX)
+    controller_timeout_ms = max(timeout_ms, _LOCAL_DISK_WAIT_MS_MAX)
     try:
         await await_controller(
-            services.controller.archive.delete_before(floors, floor_ms), floor_ms
+            services.controller.archive.delete_before(floors, controller_timeout_ms),
+            controller_timeout_ms,
         )
     except ProtocolError as error:
         for deletion in tiered:
@@ -147,9 +154,10 @@ async def _delete_tiered(
 async def _await_response(
     response: DeleteRecordsResponse, waiting: list[_Deletion], timeout_ms: int
 ) -> DeleteRecordsResponse:
+    """Wait for the deletions, and fill in their results in `response`."""
     await _wait_for_deletions(waiting, timeout_ms)
-    late = [deletion for deletion in paced(waiting) if deletion.waits_for_own_disk]
-    await _wait_for_deletions(late, _LOCAL_DISK_WAIT_MS_MAX)
+    waiting_for_disk = [deletion for deletion in paced(waiting) if deletion.waits_for_own_disk]
+    await _wait_for_deletions(waiting_for_disk, _LOCAL_DISK_WAIT_MS_MAX)
     for deletion in paced(waiting):
         result = deletion.result
         if not deletion.done.done():

@@ -31,23 +31,30 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: DeleteShareGroupOffsetsRequest
 ) -> DeleteShareGroupOffsetsResponse:
     may_read = Permission(services.authorizer, context.session, _READ_TOPIC)
-    known = services.groups.topics_view().topics
+    # The id and the partition count of each topic, by name.
+    topics_by_name = services.groups.topics_view().topics
     names = dict.fromkeys(topic.topic_name for topic in paced(request.topics))
-    allowed = set(filter(may_read.covers, paced(names)))
-    deleted = set()
-    if allowed:
-        topic_ids = frozenset(known[name][0] for name in allowed if name in known)
-        deleted = await services.share_groups.open().delete_offsets(request.group_id, topic_ids)
+    readable_names = set(filter(may_read.covers, paced(names)))
+    deleted_topic_ids = set()
+    if readable_names:
+        topic_ids = frozenset(
+            topics_by_name[name][0] for name in readable_names if name in topics_by_name
+        )
+        deleted_topic_ids = await services.share_groups.open().delete_offsets(
+            request.group_id, topic_ids
+        )
     topics = []
     for name in paced(names):
         topic = DeleteShareGroupOffsetsResponseTopic(name)
-        if name not in allowed:
+        if name not in readable_names:
             topic.error_code = int(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-        elif name in known and known[name][0] in deleted:
-            topic.topic_id = known[name][0]
+        elif name in topics_by_name and topics_by_name[name][0] in deleted_topic_ids:
+            topic.topic_id = topics_by_name[name][0]
         else:
             topic.error_code = int(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-            topic.error_message = "the group has no offsets in the topic" if name in known else None
+            topic.error_message = (
+                "the group has no offsets in the topic" if name in topics_by_name else None
+            )
         topics.append(topic)
     return DeleteShareGroupOffsetsResponse(responses=topics)
 

@@ -60,7 +60,7 @@ def fail(
 
 def _check_filter(components: Sequence[ComponentData]) -> None:
     """Raise INVALID_REQUEST, or UNSUPPORTED_VERSION if the type of an entity is unknown."""
-    seen: set[str] = set()
+    entity_types: set[str] = set()
     for component in components:
         kind = component.entity_type
         if not kind:
@@ -69,11 +69,11 @@ def _check_filter(components: Sequence[ComponentData]) -> None:
             raise ProtocolError(
                 ErrorCode.UNSUPPORTED_VERSION, f"the entity type '{kind[:40]}' is unknown"
             )
-        if kind in seen:
+        if kind in entity_types:
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST, f"the filter contains {kind} more than once"
             )
-        seen.add(kind)
+        entity_types.add(kind)
         if component.match_type not in (_MATCH_EXACT, _MATCH_DEFAULT, _MATCH_ANY):
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST, f"match type {component.match_type} of {kind} is unknown"
@@ -83,7 +83,7 @@ def _check_filter(components: Sequence[ComponentData]) -> None:
                 ErrorCode.INVALID_REQUEST,
                 "an exact match needs a name, and other matches must have none",
             )
-    if IP in seen and len(seen) > 1:
+    if IP in entity_types and len(entity_types) > 1:
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,
             "Invalid entity filter component combination: quotas of addresses have neither a user "

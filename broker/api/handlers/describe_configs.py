@@ -111,11 +111,11 @@ class ShareInFlightConfigEntries:
                     f"ask for the records in flight of at most {ENTRIES_PER_REQUEST_MAX} "
                     "partitions in one request",
                 )
-            if (found := self._in_flight(group_id, *partition)) is not None:
+            if (in_flight := self._in_flight(group_id, *partition)) is not None:
                 entries.append(
                     DescribeConfigsResourceResult(
                         name=name,
-                        value=found.encode(),
+                        value=in_flight.encode(),
                         read_only=True,
                         config_source=SOURCE_GROUP,
                         config_type=ConfigType.STRING.value,
@@ -125,6 +125,9 @@ class ShareInFlightConfigEntries:
         return entries
 
     def _in_flight(self, group_id: str, topic: str, index: int) -> InFlight | None:
+        """Return the group's unfinished deliveries in a partition, or None if the entry is left
+        out.
+        """
         services = self._services
         for resource, name in ((ResourceType.GROUP, group_id), (ResourceType.TOPIC, topic)):
             if not services.authorizer.allows(self._session, Operation.DESCRIBE, resource, name):
@@ -132,6 +135,7 @@ class ShareInFlightConfigEntries:
         replica = services.replicas.maybe_partition(topic, index)
         if replica is None or not replica.is_leader:
             return None
+        # The service that delivers records to share groups, or None if it has not started.
         leader = services.shares.opened
         loaded = {} if leader is None else leader.partitions.by_group.get(group_id, {})
         partition = loaded.get(ShareKey(group_id, replica.topic_id, index))
@@ -150,11 +154,13 @@ CONTROLLER_TIMEOUT_MS: Final = 10_000
 _TOPIC_TYPE: Final = 2
 _BROKER_TYPE: Final = 4
 _HIDDEN_BY_ACLS_PSEUDO_RESOURCE: Final = (_BROKER_TYPE, HIDDEN)
+"""The reserved resource by which a client asks whether ACLs hide entries of a list from it."""
 _OTTLA_PSEUDO_RESOURCES: Final = (
     (_TOPIC_TYPE, LISTING),
     (_BROKER_TYPE, USERS),
     (_BROKER_TYPE, REGISTRY),
 )
+"""The reserved resources for deleted topics, user accounts and the schema registry's address."""
 SoftwareAndProblemsByVoter: TypeAlias = "Mapping[str, tuple[control_pb2.Software, str | None]]"
 """Each voter's software version by node id. The active controller's entry also has its problems."""
 
@@ -192,6 +198,7 @@ def handle(
 async def _add_host_report(
     services: BrokerServices, response: DescribeConfigsResponse
 ) -> DescribeConfigsResponse:
+    """Add the facts about this node's machine that `ottla doctor` checks."""
     from broker.api.configs.host import host_report
 
     (result,), node = response.results, services.settings.identity
@@ -217,6 +224,7 @@ def _may_be_controller(services: BrokerServices, resource: DescribeConfigsResour
 async def _respond_with_controllers(
     services: BrokerServices, context: RequestContext, request: DescribeConfigsRequest
 ) -> DescribeConfigsResponse:
+    """Ask the active controller for the voters' software versions, and then respond."""
     quorum = await await_controller(
         services.controller.voters.describe(CONTROLLER_TIMEOUT_MS), CONTROLLER_TIMEOUT_MS
     )
@@ -270,6 +278,7 @@ def _respond(
         except ProtocolError as error:
             result.error_code, result.error_message = int(error.code), error.message
         entries_left -= len(result.configs)
+        # Count this work, and let other tasks run if it is time.
         pause(1 + len(result.configs))
         for config in result.configs:
             if not request.include_synonyms:
@@ -321,6 +330,10 @@ def _describe(
     voters: SoftwareAndProblemsByVoter,
     defaults: DefaultEntries,
 ) -> list[DescribeConfigsResourceResult]:
+    """Return the entries of one resource.
+
+    Status reports, such as problems and load, are pseudo-settings.
+    """
     kind, name = kind_of(resource.resource_type), resource.resource_name
     check_name(resource.resource_type, name)
     names = resource.configuration_keys or None  # an empty list means all, like null
@@ -351,10 +364,10 @@ def _describe(
     if kind == TOPIC and name not in state.topic_ids:
         raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{name}'")
     configs, source = _CONFIGS_AND_SOURCE_BY_KIND[kind]
-    wanted = sorted(configs) if names is None else [key for key in names if key in configs]
+    setting_names = sorted(configs) if names is None else [key for key in names if key in configs]
     values = state.configs.get((kind, name), {})
     entries = []
-    for key in wanted:
+    for key in setting_names:
         if key in values:
             entries.append(view.resource_entry(configs[key], values, source))
         else:
@@ -366,8 +379,11 @@ def _describe(
         and MIRROR_SETTING in (names or ())
         and state.is_mirrored(state.topic_ids[name])
     ):
-        copy = state.mirrored_topics[state.topic_ids[name]]
-        entries.append(report_entry(MIRROR_SETTING, f"{copy.state} {copy.link}"))
+        mirrored_topic = state.mirrored_topics[state.topic_ids[name]]
+        entries.append(
+            report_entry(MIRROR_SETTING, f"{mirrored_topic.state} {mirrored_topic.link}")
+        )
+    # A topic that was restored from a backup has its retention suspended until it is released.
     is_restored = kind == TOPIC and state.topic_ids[name] in state.restores
     if is_restored and (names is None or RETENTION_SUSPENDED in names):
         entries.append(report_entry(RETENTION_SUSPENDED, "true"))

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 def handle(
     services: BrokerServices, context: RequestContext, request: DescribeGroupsRequest
 ) -> Reply[DescribeGroupsResponse]:
+    # Ask the coordinator about each group. `outcomes` yields each id with its result or error.
     outcomes = submit_each(request.groups, services.groups.describe)
     return _respond(services, context, request, outcomes)
 

@@ -62,28 +62,34 @@ def _topics_in_directory(
 ) -> list[DescribeLogDirsTopic]:
     if directory.offline:
         return []
-    wanted: dict[str, set[int]] = {}
+    requested_indexes: dict[str, set[int]] = {}
     for topic in paced(request.topics or ()):
-        wanted.setdefault(topic.topic, set()).update(topic.partitions)
+        requested_indexes.setdefault(topic.topic, set()).update(topic.partitions)
 
     def is_wanted(topic: str, index: int) -> bool:
-        return request.topics is None or index in wanted.get(topic, ())
+        return request.topics is None or index in requested_indexes.get(topic, ())
 
-    found: dict[str, DescribeLogDirsTopic] = {}
+    topics_by_name: dict[str, DescribeLogDirsTopic] = {}
     logs = services.replicas.log_manager
     for log in paced([*logs.logs()]):
         if log.directory is directory and is_wanted(log.topic, log.partition):
-            found.setdefault(log.topic, DescribeLogDirsTopic(log.topic)).partitions.append(
+            topics_by_name.setdefault(log.topic, DescribeLogDirsTopic(log.topic)).partitions.append(
                 DescribeLogDirsPartition(log.partition, log.size_bytes)
             )
     for move in paced(logs.moving.pending.all()):
         if move.target is directory and is_wanted(move.topic, move.partition):
-            future = _future_log(logs, move)
-            found.setdefault(move.topic, DescribeLogDirsTopic(move.topic)).partitions.append(future)
-    return [*found.values()]
+            future_log = _future_log(logs, move)
+            topics_by_name.setdefault(
+                move.topic, DescribeLogDirsTopic(move.topic)
+            ).partitions.append(future_log)
+    return [*topics_by_name.values()]
 
 
 def _future_log(logs: LogManager, move: PendingMove) -> DescribeLogDirsPartition:
+    """Describe the copy that a move creates.
+
+    Before the copying begins, it is empty and lags by the whole log.
+    """
     log, copy = logs.get_log(*move.key), logs.moving.copies.get(move.key)
     size_bytes, lag = 0, 0 if log is None else log.log_end_offset - log.log_start_offset
     if log is not None and copy is not None and copy.directory is move.target:

@@ -92,6 +92,11 @@ def _describe_metadata_log(
 def _replica_state(
     replica: control_pb2.QuorumReplica, end: int, now_ms: int, version: int
 ) -> ReplicaState:
+    # `silent_ms` is the time since the replica last responded to the leader.
+    """Describe a voter or an observer.
+
+    It counts as caught up if its log reaches the offset `end`.
+    """
     responded_ms = now_ms - replica.silent_ms if replica.HasField("silent_ms") else -1
     state = ReplicaState(replica.node_id, log_end_offset=replica.log_end_offset)
     if version >= 1:

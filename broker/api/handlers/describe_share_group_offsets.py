@@ -63,15 +63,19 @@ async def handle(
 async def _describe_topics(
     services: BrokerServices, context: RequestContext, group: DescribeShareGroupOffsetsRequestGroup
 ) -> list[DescribeShareGroupOffsetsResponseTopic]:
+    """Return one group's offsets in the requested topics, or in all its topics if none are
+    named.
+    """
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
-    listed: dict[str, set[int]] = {}
+    indexes_by_topic: dict[str, set[int]] = {}
     for requested in paced(group.topics or ()):
-        listed.setdefault(requested.topic_name, set()).update(requested.partitions)
+        indexes_by_topic.setdefault(requested.topic_name, set()).update(requested.partitions)
 
     def is_wanted(name: str, index: int) -> bool:
-        return group.topics is None or index in listed.get(name, ())
+        return group.topics is None or index in indexes_by_topic.get(name, ())
 
     by_key = await services.share_groups.open().read_states(group.group_id, is_wanted)
+    # `view.names` maps topic ids to names. `view.topics` maps names to (id, partition count).
     view = services.groups.topics_view()
     states = {
         (view.names[key.topic_id], key.index): state
@@ -79,10 +83,10 @@ async def _describe_topics(
         if key.topic_id in view.names
     }
     for name, index in states:
-        listed.setdefault(name, set()).add(index)
+        indexes_by_topic.setdefault(name, set()).add(index)
     bounds = await _log_bounds(services, states) if context.api_version >= _LAG_VERSION else {}
     topics = []
-    for name, indexes in listed.items():
+    for name, indexes in indexes_by_topic.items():
         topic = DescribeShareGroupOffsetsResponseTopic(name, NIL_UUID, [])
         if may_describe.covers(name):
             topic.topic_id = view.topics[name][0] if name in view.topics else NIL_UUID
@@ -102,15 +106,15 @@ async def _log_bounds(
     services: BrokerServices, partitions: Iterable[TopicPartition]
 ) -> Mapping[TopicPartition, OffsetBounds]:
     """Return each partition's log start offset and high watermark, as its leader reports them."""
-    bounds, remote = {}, []
+    bounds, remote_partitions = {}, []
     for partition in paced(partitions):
         replica = services.replicas.maybe_partition(*partition)
         if replica is not None and replica.is_leader:
             bounds[partition] = replica.consumer_view.start_offset, replica.high_watermark
         else:
-            remote.append(partition)
+            remote_partitions.append(partition)
     if services.remote_ends is not None:
-        bounds.update(await services.remote_ends.ask(remote))
+        bounds.update(await services.remote_ends.ask(remote_partitions))
     return bounds
 
 

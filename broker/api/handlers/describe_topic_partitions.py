@@ -53,6 +53,7 @@ def handle(
     services: BrokerServices, context: RequestContext, request: DescribeTopicPartitionsRequest
 ) -> DescribeTopicPartitionsResponse:
     partitions_left = max(min(request.response_partition_limit, PARTITIONS_MAX), 1)
+    # `dead` are the brokers that refuse connections, and that the controller has not fenced yet.
     live, dead = reachable_brokers(services, context.session.listener_name)
     response = DescribeTopicPartitionsResponse()
     state = services.metadata.state

@@ -52,6 +52,7 @@ async def handle(
 def _describe_transaction(
     name: str, stored: StoredTransaction, may_describe: Permission
 ) -> TransactionState:
+    """Describe a transaction, without the topics that the client may not describe."""
     topics = [
         topic for topic in paced(by_topic(stored.partitions)) if may_describe.covers(topic[0])
     ]

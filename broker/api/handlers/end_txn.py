@@ -31,6 +31,7 @@ async def handle(
     bumps_epoch = context.api_version >= 5
     identity = ProducerIdentity(request.producer_id, request.producer_epoch)
     try:
+        # Refuse a stale request from an older connection of the producer.
         check_not_late(
             services.transactions.connections, context, request.transactional_id, identity
         )

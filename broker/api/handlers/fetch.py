@@ -143,6 +143,7 @@ def serve(
             return poll.begin()
         except WorkTooLong:
             pass
+    # Run `begin` inside a `Work`. The result is a coroutine if the work has paused.
     reply = start(poll.begin)
     if not isinstance(reply, Coroutine):
         return reply
@@ -150,9 +151,9 @@ def serve(
     # waiting for `max_wait_ms`, so it is wrapped in a task.
     task = asyncio.create_task(_await_response(reply))
     task.add_done_callback(lambda _: fetched.session.leave(poll))  # even if the task never ran
-    named = request if isinstance(request, FetchRequest) else FetchRequest()
+    request_for_errors = request if isinstance(request, FetchRequest) else FetchRequest()
     return respond_when_done(
-        task, lambda response: response, partial(fail, named, context.api_version)
+        task, lambda response: response, partial(fail, request_for_errors, context.api_version)
     )
 
 
@@ -183,7 +184,12 @@ def fail(
 
 
 class Fetch:
-    """Reads the partitions of one request, and creates its response."""
+    """Reads the partitions of one request, and creates its response.
+
+    `fetched` is the request's fetch session, with whether the response must list all its partitions
+    (`is_full`). A `Reader` is the client's rights and limits. A *read* is the result for one
+    partition.
+    """
 
     __slots__ = (
         "_finish",
@@ -224,6 +230,11 @@ class Fetch:
     def _read(
         self, requested: FetchedPartition, bytes_max: int, at_least_one: bool
     ) -> PartitionRead:
+        """Read one partition.
+
+        An error is stored in the result. With `at_least_one`, the first batch is returned even if
+        it exceeds the limits.
+        """
         read = PartitionRead(requested)
         may_follow = self._reader.may_follow
         try:
@@ -255,6 +266,7 @@ class Fetch:
                     )
                 ]
             read.partition = partition
+        # The records are temporarily unavailable. That is an error only if `wait_ms` is 0.
         except NotDownloaded as missing:
             read.partition, read.records, read.backlog_bytes = partition, None, None
             read.error = None if missing.wait_ms else missing
@@ -269,12 +281,12 @@ class Fetch:
         if read.records is None and at_least_one:
             return None
         offset = read.requested.fetch_offset
-        end = (
+        readable_end_offset = (
             partition.consumer_view.last_stable_offset
             if self._reader.committed_only
             else partition.high_watermark
         )
-        if (offset if read.records is None else read.records.end_offset) >= end:
+        if (offset if read.records is None else read.records.end_offset) >= readable_end_offset:
             return None
         if offset < partition.usable_log.active_segment.base_offset:
             return self.min_bytes  # a read stops at the end of its segment, so waiting adds nothing
@@ -283,6 +295,8 @@ class Fetch:
     def _read_records(
         self, partition: Partition, requested: FetchedPartition, bytes_max: int, at_least_one: bool
     ) -> LogSlice | MessageSet | None:
+        """Return the records from the fetch offset on, in the format of the request's version."""
+
         def read(offset: int) -> LogSlice | None:
             return partition.read(
                 offset,
@@ -304,8 +318,11 @@ class Fetch:
         """Read the changed partitions of the session. Omit those that become idle."""
         session, is_full = self.fetched
         self._key = self._reader.current_key()  # rights may have changed during the wait
-        touched = session.partitions if is_full or session.reader != self._key else session.changed
-        if len(touched) > _SMALL_SESSION_MAX and current_work() is None:
+        # A different reader key means other rights or options, so all partitions are read again.
+        candidates = (
+            session.partitions if is_full or session.reader != self._key else session.changed
+        )
+        if len(candidates) > _SMALL_SESSION_MAX and current_work() is None:
             raise WorkTooLong
         changed, reads, read_count, bytes_left = (
             session.partitions_to_read(self._key),
@@ -319,13 +336,17 @@ class Fetch:
         while group := changed[read_count : read_count + count]:
             pause(_PARTITIONS_PER_READ)
             try:
-                found = run_lookup_without_waiting(
+                group_reads = run_lookup_without_waiting(
                     partial(self._read_partitions, group, bytes_left)
                 )
             except WorkTooLong:
-                found = [self.read(group[0], bytes_left, bytes_left == self._reader.bytes_max)]
-            read_count += len(found)
-            for read in found:
+                # Some read of the group has to wait. Read only the first partition, which may
+                # pause.
+                group_reads = [
+                    self.read(group[0], bytes_left, bytes_left == self._reader.bytes_max)
+                ]
+            read_count += len(group_reads)
+            for read in group_reads:
                 if read.records is not None:
                     bytes_left = _bytes_left_after(read.records, bytes_left)
                 is_idle = self._is_idle(read)
@@ -342,6 +363,9 @@ class Fetch:
 
         A partition is not idle if it has a backlog that did not fit or that waits for a download,
         because its fetch offset is then below the readable end.
+
+        `read.offsets[committed_only]` is that end: the high watermark, or the last stable offset
+        for read_committed. `known` has the offsets that the client received last.
         """
         session, is_full = self.fetched
         return (
@@ -371,13 +395,14 @@ class Fetch:
         if self.max_wait_ms <= 0 or self.min_bytes <= 0 or not count:
             return True
         total = 0
-        are_full = len(reads) == count
+        # Whether every partition has more records than fit, so that waiting would add nothing.
+        all_have_backlog = len(reads) == count
         for read in paced(reads):
             total += read.counted_bytes
             if total >= self.min_bytes or read.needs_immediate_response:
                 return True
-            are_full &= read.backlog_bytes is not None
-        return are_full
+            all_have_backlog &= read.backlog_bytes is not None
+        return all_have_backlog
 
     def check(self, reads: list[PartitionRead]) -> bool:
         """Check old records for damage. Return False if a partition's records became an error."""
@@ -387,14 +412,14 @@ class Fetch:
             return True
         if current_work() is None and sum(read.size for read in unchecked) > PIECE_BYTES // 4:
             raise WorkTooLong
-        clock, size, are_intact = self._services.clock, 0, True
-        ends_ms = clock.now_ms() + _DAMAGE_CHECK_MS_MAX
+        clock, checked_bytes, are_intact = self._services.clock, 0, True
+        deadline_ms = clock.now_ms() + _DAMAGE_CHECK_MS_MAX
         for read in paced(unchecked):
             log_slice, partition = cast("LogSlice", read.records), cast("Partition", read.partition)
-            if size >= _CHECKED_BYTES_MIN and clock.now_ms() >= ends_ms:
+            if checked_bytes >= _CHECKED_BYTES_MIN and clock.now_ms() >= deadline_ms:
                 read.records, read.aborted = None, []
                 continue
-            size += log_slice.size
+            checked_bytes += log_slice.size
             try:
                 read.records = _verify_slice(partition, log_slice)
             except ProtocolError as error:
@@ -409,8 +434,10 @@ class Fetch:
         (SAFETY.md, rule 56). If no controller confirms this broker, the responses of the other
         brokers (the *verdict*) decide. A withdrawn error becomes NOT_LEADER_OR_FOLLOWER.
         """
-        claims = [(read, *read.out_of_range_replica) for read in reads if read.out_of_range_replica]
-        if not claims or (confirmation := self._services.confirmation) is None:
+        out_of_range_reads = [
+            (read, *read.out_of_range_replica) for read in reads if read.out_of_range_replica
+        ]
+        if not out_of_range_reads or (confirmation := self._services.confirmation) is None:
             return
         verdict = None
         if not confirmation.is_confirmed():
@@ -418,12 +445,15 @@ class Fetch:
                 raise WorkTooLong
             verdict = wait(confirmation.wait(is_read=True))
         state = self._services.metadata.state
-        for read, replica, leader_epoch in paced(claims):
-            known = state.partition(replica.topic_id, replica.index)
+        for read, replica, leader_epoch in paced(out_of_range_reads):
+            partition_metadata = state.partition(replica.topic_id, replica.index)
             if (
-                known is None
-                or known.leader_epoch != leader_epoch
-                or (verdict is not None and not verdict.covers(state, known, is_read=True))
+                partition_metadata is None
+                or partition_metadata.leader_epoch != leader_epoch
+                or (
+                    verdict is not None
+                    and not verdict.covers(state, partition_metadata, is_read=True)
+                )
             ):
                 read.partition, read.error = None, ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
@@ -459,6 +489,10 @@ class Fetch:
     def _response_partitions(
         self, reads: list[PartitionRead], endpoints: dict[int, NodeEndpoint]
     ) -> Iterator[tuple[TopicKey, PartitionData]]:
+        """Yield the response's partitions with their topics.
+
+        New leaders are added to `endpoints`.
+        """
         fetched, by_partition = self.fetched, {read.requested: read for read in paced(reads)}
         reads.clear()
         for partition in paced(fetched.session.listed() if fetched.is_full else [*by_partition]):
@@ -471,6 +505,7 @@ class Fetch:
                 if fetched.note_response(partition, offsets, read.size):
                     yield partition.topic, self._partition_data(read, endpoints)
             elif partition.known is not None:
+                # The partition is idle, so a full response repeats its last known offsets.
                 data = PartitionData(partition.index, 0, *partition.known, records=b"")
                 data.aborted_transactions = [] if self._reader.committed_only else None
                 yield partition.topic, data
@@ -487,6 +522,7 @@ class Fetch:
     def _partition_data(
         self, read: PartitionRead, endpoints: dict[int, NodeEndpoint]
     ) -> PartitionData:
+        """Return the response entry of one read, and count it in the metrics."""
         data = PartitionData(partition_index=read.requested.index, high_watermark=-1)
         # Never null: some clients of versions with nullable records still expect bytes.
         records = (
@@ -517,6 +553,9 @@ class Fetch:
     def _add_leader_hint(
         self, requested: FetchedPartition, data: PartitionData, endpoints: dict[int, NodeEndpoint]
     ) -> None:
+        """Name the partition's current leader in `data`, and add its address to `endpoints`
+        (KIP-951).
+        """
         hint = leader_hint(
             self._services.metadata.state, self._listener_name, requested.topic, requested.index
         )
@@ -536,6 +575,7 @@ class Fetch:
 
 
 def _verify_slice(partition: Partition, log_slice: LogSlice) -> LogSlice:
+    """Check the slice against its checksums. Raises ProtocolError if it cannot be read."""
     try:
         return check_slice(log_slice)
     except OSError as error:

@@ -42,9 +42,11 @@ class Reader:
         self._session = context.session
         self._version = context.api_version
         self.generation = resolved.generation
+        # Whether the client's login can expire, which limits the wait for records.
         self.expires = context.session.expires_ms is not None
         self.key = self.current_key()
         self.committed_only = options.isolation_level == 1
+        # Whether a follower may serve this client (KIP-392).
         self.may_follow = context.api_version >= FOLLOWER_FETCH_VERSION
         settings = services.settings.fetching
         chooses_replicas = self.may_follow and settings.replica_selector_class is not None
@@ -67,9 +69,11 @@ class Reader:
         )
 
     def current_key(self) -> Hashable:
+        """Return a value that changes whenever earlier reads for this client become stale."""
         return reader_key(self.services, self._session, self._version, self.options)
 
     def wait_ms(self, now_ms: int) -> int:
+        """Return how long the fetch may wait: `max_wait_ms`, but not beyond the login's expiry."""
         return self._session.limit_wait_ms(self.options.max_wait_ms, now_ms)
 
     def limits(self) -> tuple[object, ...]:
@@ -92,10 +96,10 @@ class Reader:
                 self._may_read.check(topic)
             return replicas.partition(topic, requested.index)
         if self._may_read is not None:
-            known = self.services.metadata.state.topics.get(topic)
-            if known is None:  # the replica of a deleted topic may still be open
+            topic_metadata = self.services.metadata.state.topics.get(topic)
+            if topic_metadata is None:  # the replica of a deleted topic may still be open
                 raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)
-            self._may_read.check(known.name)
+            self._may_read.check(topic_metadata.name)
         return replicas.partition_by_id(topic, requested.index)
 
     def preferred_replica(self, partition: Partition, fetch_offset: int) -> int | None:

@@ -95,6 +95,7 @@ async def _create_and_find(
     request: FindCoordinatorRequest,
     coordinator: GroupCoordinator | TransactionCoordinator | ShareCoordinator,
 ) -> FindCoordinatorResponse:
+    """Create the coordinator's internal topic, and then find the coordinators."""
     try:
         await coordinator.topic.ensure()
     except ProtocolError as error:
@@ -122,6 +123,7 @@ def _permission(
 
 
 def _resource_name(request: FindCoordinatorRequest, key: str) -> str:
+    """Return the name of the resource on which the client needs a right for this key."""
     return CLUSTER_NAME if request.key_type == _SHARE_KEY_TYPE else key
 
 

@@ -44,6 +44,7 @@ def handle(
     if request.transactional_id is not None:
         return _init_transactional(services, context, request)
     Permission(services.authorizer, context.session, _WRITE_IDEMPOTENTLY).check(CLUSTER_NAME)
+    # Use an id from the range that this broker has reserved, if one is left.
     producer_id = services.producer_ids.maybe_take()
     if producer_id is not None:
         return InitProducerIdResponse(producer_id=producer_id, producer_epoch=0)
@@ -58,6 +59,7 @@ async def _init_transactional(
         expected = ProducerIdentity(request.producer_id, request.producer_epoch)
     try:
         if expected is not None:
+            # Refuse a stale request from an older connection of the producer.
             check_not_late(services.transactions.connections, context, transactional_id, expected)
         identity = await services.transactions.init_producer_id(
             transactional_id, request.transaction_timeout_ms, expected
@@ -70,6 +72,7 @@ async def _init_transactional(
 
 
 async def _allocate_producer_id(services: BrokerServices) -> InitProducerIdResponse:
+    """Respond with a new producer id, after reserving another range of ids from the controller."""
     try:
         async with asyncio.timeout(_ALLOCATION_TIMEOUT_MS / 1000):
             producer_id = await services.producer_ids.take(

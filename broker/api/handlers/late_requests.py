@@ -44,6 +44,8 @@ def check_not_late(
     proxy opens a newer one.
     """
     session = context.session
+    # `session.is_pooled` comes from the listener's settings. `connections.is_pooled` below is a
+    # guess from the producer's behaviour. `admit` is False for an older connection.
     if session.is_pooled or connections.admit(transactional_id, identity, session.number):
         return
     if connections.is_pooled(transactional_id, identity):

@@ -27,6 +27,7 @@ class LazyMirror:
         self._is_needed = asyncio.Event()
 
     async def load(self) -> MirrorService:
+        """Return the mirror service, after importing and creating it if necessary."""
         if self.service is None:
             await asyncio.to_thread(importlib.import_module, "broker.mirror.service")
         if self.service is None:  # another task may have created it during the import

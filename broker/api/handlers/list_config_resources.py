@@ -38,16 +38,16 @@ def handle(
     services: BrokerServices, context: RequestContext, request: ListConfigResourcesRequest
 ) -> ListConfigResourcesResponse:
     if context.api_version == 0:
-        wanted: Sequence[int] = (CLIENT_METRICS_TYPE,)
+        resource_types: Sequence[int] = (CLIENT_METRICS_TYPE,)
     else:
-        wanted = list(dict.fromkeys(request.resource_types)) or list(KINDS_BY_TYPE)
-    for number in wanted:
+        resource_types = list(dict.fromkeys(request.resource_types)) or list(KINDS_BY_TYPE)
+    for number in resource_types:
         if number not in KINDS_BY_TYPE:
             raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, f"resource type {number} is unknown")
     return ListConfigResourcesResponse(
         config_resources=[
             ConfigResource(name, number)
-            for number in wanted
+            for number in resource_types
             for name in _resource_names(services, number)
         ]
     )

@@ -71,6 +71,7 @@ def handle(
     services: BrokerServices, context: RequestContext, request: ListOffsetsRequest
 ) -> Reply[ListOffsetsResponse]:
     result = partial(_partition_result, services, context.api_version, request)
+    # Run in slices, between which other tasks run. A search may have to wait for a read.
     return start(partial(_response, request, result))
 
 
@@ -111,6 +112,7 @@ def _partition_result(
     if requested.timestamp >= 0 or requested.timestamp == _MAX_TIMESTAMP:
         pause(_WORK_STEPS_PER_SEARCH)
     try:
+        # If the look-up has to wait, this pauses and then calls it again.
         timestamp, offset, leader_epoch = run_lookup_or_pause(look_up)
     except ProtocolError as error:
         result.error_code = int(error.code)
@@ -148,6 +150,7 @@ def _find_offset(
     grows.
     """
     timestamp = requested.timestamp
+    # `tiered` is the log together with its part in the archive, or None for other topics.
     log, tiered = partition.consumer_view.readable_log, partition.consumer_view.tiered_log
     if timestamp == _EARLIEST:
         if tiered is not None:
@@ -179,14 +182,14 @@ def _find_offset(
     attempt_end_offsets.append(end_offset)
     end_offset = min(attempt_end_offsets)
     if timestamp == _MAX_TIMESTAMP and version >= _FIRST_VERSION_BY_TIMESTAMP[timestamp]:
-        found = log.max_timestamp_offset(end_offset)
+        search_result = log.max_timestamp_offset(end_offset)
     elif timestamp >= 0:
-        found = log.offset_for_timestamp(timestamp, end_offset)
+        search_result = log.offset_for_timestamp(timestamp, end_offset)
     else:
         raise ProtocolError(
             ErrorCode.UNSUPPORTED_VERSION, f"the special timestamp {timestamp} is unknown"
         )
-    return found if found is not None else (-1, -1, -1)
+    return search_result if search_result is not None else (-1, -1, -1)
 
 
 def _check_high_watermark_is_known(partition: Partition, version: int) -> None:

@@ -57,11 +57,11 @@ def _requested_partitions(
             yield topic, [*topic.partitions]
         return
     for requested in paced(request.topics):
-        found = state.topic_named(requested.name)
-        if found is not None:
-            count = len(found.partitions)
-            wanted = {index for index in requested.partition_indexes if 0 <= index < count}
-            yield found, [found.partitions[index] for index in sorted(wanted)]
+        existing_topic = state.topic_named(requested.name)
+        if existing_topic is not None:
+            count = len(existing_topic.partitions)
+            indexes = {index for index in requested.partition_indexes if 0 <= index < count}
+            yield existing_topic, [existing_topic.partitions[index] for index in sorted(indexes)]
 
 
 HANDLER = HandlerSpec(

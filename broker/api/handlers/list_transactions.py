@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
 _STATES: Final = frozenset({state.shown for state in State} | {"PrepareEpochFence"})
+"""Kafka's names of the transaction states that a filter may contain."""
 _DESCRIBE: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TRANSACTIONAL_ID,

@@ -96,6 +96,7 @@ class _RequestKey:
     topics: tuple[str | Uuid, ...] | None
     """The names and topic ids in the order of the request, each once, or None for all topics."""
     topic_operations: bool
+    """Whether the client asks for its authorized operations on each topic."""
     cluster_operations: bool
     needs_names: bool
     """Whether the client is Java's, so that entries without a topic name must be omitted.
@@ -116,6 +117,7 @@ def handle(
         needs_names=context.session.client_software.startswith("apache-kafka-java/"),
     )
     verdict, confirmation = context.verdict, services.confirmation
+    # If no controller confirms this broker, close the connection of a client that keeps asking.
     if requested.topics and confirmation and (isolation_verdict := confirmation.current_verdict):
         state = services.metadata.state
         topics = filter(
@@ -124,6 +126,7 @@ def handle(
         disconnect_stuck_client(
             context.session, topics, state, isolation_verdict, services.clock.now_ms()
         )
+    # `confirms_absence` is whether this broker may report that a topic does not exist.
     if verdict and confirmation and (confirmation.is_refusing or not verdict.confirms_absence):
         return _ask_another_broker_response(
             services, context, requested, verdict, confirmation.survey
@@ -132,6 +135,7 @@ def handle(
         missing = _topics_to_create(services, request, context.api_version, requested.topics)
         if missing:
             return _create_and_respond(services, context, requested, missing)
+    # Check that the leaders accept connections, so that the response names no dead leader.
     if services.peers is not None:
         check = services.peers.check(
             _possible_leader_ids(services.metadata.state, requested.topics)
@@ -168,10 +172,12 @@ def _ask_another_broker_response(
 def _cached_response(
     services: BrokerServices, context: RequestContext, requested: _RequestKey
 ) -> Reply[MetadataResponse | EncodedResponse]:
+    """Return the response. Without ACLs, it is encoded once and shared by all clients."""
     if not services.authorizer.allows_all:
         return _response(services, context, requested, {})
 
     def make() -> bytes:
+        # This codec lets other tasks run while it encodes.
         codec = Stepwise(pause)
         (body,) = codec.encode(_response(services, context, requested, {}), context.api_version)
         codec.release()
@@ -225,12 +231,12 @@ def _possible_leader_ids(
     """Return the brokers that the response may name as leaders."""
     if requested is None:
         return tuple(state.brokers)
-    found = [
+    topics = [
         topic
         for name_or_id in paced(requested)
         if (topic := _find_topic(state, name_or_id)) is not None
     ]
-    partitions = (partition for topic in found for partition in topic.partitions)
+    partitions = (partition for topic in topics for partition in topic.partitions)
     return {p.leader_id for p in partitions if p.leader_id is not None}
 
 
@@ -240,23 +246,27 @@ async def _create_and_respond(
     requested: _RequestKey,
     missing: list[str],
 ) -> MetadataResponse:
+    """Create the `missing` topics that the client may create, and return the response."""
     creatable = _creatable_topics(services, context, missing)
-    is_current = True
+    has_current_acls = True
     if creatable and not services.authorizer.allows_all:
         try:
+            # Check the rights again with the controller's latest ACLs.
             await services.controller.catch_up.wait(ON_DEMAND_CATCH_UP_MS)
         except ProtocolError:
-            is_current = False
+            has_current_acls = False
         creatable = _creatable_topics(services, context, creatable)
     codes = dict.fromkeys(paced(missing), ErrorCode.TOPIC_AUTHORIZATION_FAILED)
     # A topic that is being created is not in this broker's metadata yet. LEADER_NOT_AVAILABLE makes
     # the client retry.
     codes.update((name, ErrorCode.LEADER_NOT_AVAILABLE) for name in paced(creatable))
-    if is_current:
-        first = creatable[
+    if has_current_acls:
+        names_to_create = creatable[
             :CONCURRENT_CREATIONS_MAX
         ]  # the others are created when the client retries
-        codes |= await services.topic_creation.create(services.controller, first, context.client())
+        codes |= await services.topic_creation.create(
+            services.controller, names_to_create, context.client()
+        )
     return _response(services, context, requested, codes)
 
 
@@ -292,16 +302,17 @@ def _topics_to_create(
     version: int,
     requested: tuple[str | Uuid, ...],
 ) -> list[str]:
+    """Return the requested topics that do not exist and may be created automatically."""
     if not services.settings.control.auto_create_topics:
         return []
     if version >= 4 and not request.allow_auto_topic_creation:
         return []
-    known = services.metadata.state.topic_ids
+    existing_names = services.metadata.state.topic_ids
     return [
         name
         for name in paced(requested)
         if isinstance(name, str)
-        and name not in known
+        and name not in existing_names
         and name not in INTERNAL_TOPICS
         and topic_name_fault(name) is None
     ]
@@ -344,13 +355,13 @@ def _response(
                 topics.append(_topic_entry(topic, live, dead, context.api_version))
     else:
         for name_or_id in paced(requested.topics):
-            found = _find_topic(state, name_or_id)
-            known_name = found.name if found is not None else name_or_id
+            existing_topic = _find_topic(state, name_or_id)
+            known_name = existing_topic.name if existing_topic is not None else name_or_id
             if isinstance(known_name, str) and not may_describe.covers(known_name):
                 services.errors.note(ApiKey.METADATA, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
                 topics.append(_unauthorized_topic_entry(name_or_id))
-            elif found is not None:
-                topics.append(_topic_entry(found, live, dead, context.api_version))
+            elif existing_topic is not None:
+                topics.append(_topic_entry(existing_topic, live, dead, context.api_version))
             else:
                 topics.append(_unknown_topic_entry(name_or_id, codes))
     if requested.needs_names:

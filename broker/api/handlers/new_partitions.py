@@ -56,12 +56,15 @@ class NewPartitionWait:
         self._services = services
         self._session = session
         self._deadline_ms = services.clock.now_ms() + min(max(timeout_ms, WAIT_MS_MIN), WAIT_MS_MAX)
+        # Whether this request has already waited for the controller's latest metadata.
         self._is_current = False
 
     def wait_for(self, topic: str | bytes, index: int) -> None:
         """Pause until this broker serves the partition, or is known not to serve it.
 
         Raises REQUEST_TIMED_OUT if the log does not open in time.
+
+        Call this inside a `Work`, in which `wait` blocks only this request and not the event loop.
         """
         services = self._services
         if not self._is_current and _partition_metadata(services, topic, index) is None:

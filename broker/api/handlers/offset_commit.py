@@ -90,6 +90,7 @@ def _count_and_fail(
     code: ErrorCode,
     message: str | None,
 ) -> OffsetCommitResponse:
+    """Count the error in the metrics, and return it for every partition."""
     services.errors.on_error(ApiKey.OFFSET_COMMIT, code, request.group_id)
     return fail(request, version, code, message)
 
@@ -116,6 +117,7 @@ def _partition_error(
 def _commit_response(
     request: OffsetCommitRequest, codes: list[ErrorCode | None], committed: list[ErrorCode]
 ) -> OffsetCommitResponse:
+    """Create the response. Each None in `codes` is replaced by the next code of `committed`."""
     results = iter(committed)
     return _response(request, [next(results) if code is None else code for code in codes])
 

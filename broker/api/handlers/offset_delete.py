@@ -35,7 +35,7 @@ def handle(
 ) -> Reply[OffsetDeleteResponse]:
     may_read = Permission(services.authorizer, context.session, _READ_TOPIC)
     state = services.metadata.state
-    wanted: list[tuple[str, int]] = []
+    partitions_to_delete: list[tuple[str, int]] = []
     codes: list[ErrorCode | None] = []  # one per partition; None if it is to be deleted
     for requested in request.topics:
         topic = state.topic_named(requested.name)
@@ -47,9 +47,9 @@ def handle(
                 codes.append(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
             else:
                 codes.append(None)
-                wanted.append((requested.name, index))
+                partitions_to_delete.append((requested.name, index))
     return respond_when_done(
-        services.groups.delete_offsets(request.group_id, wanted),
+        services.groups.delete_offsets(request.group_id, partitions_to_delete),
         partial(_deletion_response, request, codes),
         lambda code, _: OffsetDeleteResponse(error_code=int(code)),
     )
@@ -58,6 +58,7 @@ def handle(
 def _deletion_response(
     request: OffsetDeleteRequest, codes: list[ErrorCode | None], deleted: list[ErrorCode]
 ) -> OffsetDeleteResponse:
+    """Create the response. Each None in `codes` is replaced by the next code of `deleted`."""
     results = iter(deleted)
     remaining_codes = iter([next(results) if code is None else code for code in codes])
     return OffsetDeleteResponse(

@@ -86,6 +86,7 @@ def handle(
             ),
             lambda code, _: respond(_error_entry(group, version, code)),
         )
+    # Ask the coordinator about each group. `outcomes` yields each with its result or error.
     outcomes = submit_each(groups, partial(_fetch, services))
     return _respond_to_many(services, version, outcomes, require_stable, may_describe)
 
@@ -158,6 +159,10 @@ def _group_entry(
     require_stable: bool,
     may_describe: Permission,
 ) -> OffsetFetchResponseGroup:
+    """Return one group's entry.
+
+    `fetched` has one item for each requested partition, in their order.
+    """
     partitions = [_partition_entry(services, offset, require_stable) for offset in paced(fetched)]
     if group.topics is None:
         return _all_topics_entry(services, version, group, fetched, partitions, may_describe)
@@ -219,6 +224,7 @@ def _partition_entry(
     if require_stable and fetched.is_unstable:
         code = int(ErrorCode.UNSTABLE_OFFSET_COMMIT)
         return OffsetFetchResponsePartitions(fetched.partition, _NO_OFFSET, -1, "", code)
+    # An offset is not current if it was committed for a deleted topic of the same name.
     if committed is None or not services.groups.is_current(fetched):
         return OffsetFetchResponsePartitions(fetched.partition, _NO_OFFSET, -1, "", 0)
     return OffsetFetchResponsePartitions(

@@ -35,9 +35,9 @@ def handle(
             try:
                 partition = services.replicas.partition(topic.topic, requested.partition)
                 partition.serving.check_leader(requested.current_leader_epoch)
-                found = partition.consumer_view.offset_for_leader_epoch(requested.leader_epoch)
-                if found is not None:  # for an unknown epoch, both fields stay -1
-                    result.leader_epoch, result.end_offset = found
+                epoch_end = partition.consumer_view.offset_for_leader_epoch(requested.leader_epoch)
+                if epoch_end is not None:  # for an unknown epoch, both fields stay -1
+                    result.leader_epoch, result.end_offset = epoch_end
             except ProtocolError as error:
                 result.error_code = int(error.code)
         topics.append(OffsetForLeaderTopicResult(topic.topic, results))

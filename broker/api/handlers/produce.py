@@ -46,8 +46,10 @@ def handle(
     version, topics = context.api_version, request.topic_data
     if (refusal := _request_error(version, request)) is not None:
         return fail(request, version, refusal.code, refusal.message)
-    known = services.metadata.state.topics
-    unknown_ids = {topic.topic_id for topic in paced(topics) if topic.topic_id not in known}
+    existing_topics = services.metadata.state.topics
+    unknown_ids = {
+        topic.topic_id for topic in paced(topics) if topic.topic_id not in existing_topics
+    }
     batches = [
         Batch(topic.topic_id if version >= 13 else topic.name, data.index, data.records)
         for topic in topics
@@ -63,6 +65,7 @@ def handle(
         batches,
     )
     produce.unknown_ids = unknown_ids
+    # If a batch has to wait, the rest is appended in steps between which other tasks run.
     return produce.reply() if produce.try_append_without_waiting() else produce.continue_in_slices()
 
 

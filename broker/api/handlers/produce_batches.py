@@ -69,6 +69,7 @@ if TYPE_CHECKING:
 
 WRITE_TOPIC: Final = Access(Operation.WRITE, ResourceType.TOPIC)
 BATCHES_AT_ONCE_MAX: Final = STEPS_BEFORE_FIRST_PAUSE
+"""The most batches of a request that are appended without letting other tasks run."""
 _ATTRIBUTES_LOW_BYTE_POSITION: Final = ATTRIBUTES_POSITION + 1
 _TIMEOUT_MESSAGE: Final = "the in-sync replicas did not confirm the batch in time"
 
@@ -115,6 +116,7 @@ class Batch:
             self.fail(ProtocolError(ErrorCode.UNKNOWN_SERVER_ERROR, str(error)))
 
     def finish(self, result: None) -> None:
+        """End the batch's wait, and notify its request."""
         request, self.request = self.request, None
         if request is not None:
             request.finish_one_wait()
@@ -130,7 +132,11 @@ class Batch:
 
 
 class Produce:
-    """A Produce request whose rights have been checked. With `acks=0` it has no response."""
+    """A Produce request whose rights have been checked. With `acks=0` it has no response.
+
+    A `pace` argument counts work, and lets other tasks run from time to time. It is None in the
+    first attempt, which must not pause.
+    """
 
     has_errors = False
     unknown_ids: Container[bytes] = ()
@@ -207,6 +213,7 @@ class Produce:
             raise CloseConnection(_first_error_message(self.batches))
 
     def _append(self, batch: Batch, pace: Pace | None) -> None:
+        """Append one batch. Unless acks is 0, the request then waits for the batch's outcome."""
         try:
             partition = self._partition(batch)
         except ProtocolError:
@@ -249,6 +256,7 @@ class Produce:
         return self._services.replicas.partition_by_id(batch.topic, batch.index)
 
     def _wait_for_partition(self, batch: Batch, pace: Pace | None) -> Partition:
+        """Wait for a partition that may be new, and then look it up again."""
         if pace is None:
             raise WorkTooLong from None
         if self._new_partitions is None:
@@ -257,6 +265,9 @@ class Produce:
         return self._partition(batch)
 
     def _wait_for_disk(self, log: Log, pace: Pace | None) -> None:
+        """Wait until the disk has caught up with its queued writes, at most once for each
+        request.
+        """
         if pace is None:
             raise WorkTooLong
         if self._may_wait_for_disk:
@@ -276,8 +287,10 @@ class Produce:
         if services.metadata.state.mirrored_topics:
             services.metadata.state.check_writable(partition.topic_id)
         prepared = None if log is None else self._prepare(partition, log, records, pace)
+        # A batch must not overtake an earlier batch of its producer that was refused.
         if services.refused_batches.refusals:
             services.refused_batches.check(topic, partition, records, services.clock.now_ms())
+        # The broker limits how many producers it keeps state for.
         if (limit := services.producer_limit) is not None and limit.is_full:
             limit.check(partition, records)
         return prepared
@@ -308,6 +321,10 @@ class Produce:
     def _append_to_transaction(
         self, partition: Partition, records: memoryview, prepared: PreparedBatch | None
     ) -> Appended | asyncio.Future[Appended]:
+        """Append a transactional batch.
+
+        Returns a future if the batch must wait for its admission.
+        """
         if self._transactional_id is None:
             message = "a transactional batch needs a transactional id"
             raise ProtocolError(ErrorCode.INVALID_TXN_STATE, message)
@@ -326,11 +343,15 @@ class Produce:
         return admissions.append(partition, records, origin, header.base_sequence, prepared)
 
     def _refuse(self, batch: Batch, error: ProtocolError) -> None:
+        """Fail a batch that was not appended, and remember it so that later batches cannot overtake
+        it.
+        """
         self.note_error(batch, error)
         refused, now_ms = self._services.refused_batches, self._services.clock.now_ms()
         refused.note(batch.topic, batch.index, batch.records, error.code, now_ms)
 
     def note_error(self, batch: Batch, error: ProtocolError) -> None:
+        """Store the error as the batch's result, and count it in the metrics."""
         self.has_errors = True
         self._services.errors.note(ApiKey.PRODUCE, error.code, (batch.topic, batch.index))
         batch.error = error_result(batch.index, error.code, error.message, self._version)
@@ -361,6 +382,7 @@ class Produce:
             self._on_done(self)
 
     def expire(self) -> None:
+        """Fail the batches that still wait, because the request's time-out has expired."""
         detach(self._time_out)
 
     def _time_out(self) -> None:
@@ -385,6 +407,7 @@ class Produce:
             return None
         if self._pending_count == 1:
             return self.response(pace)
+        # A `DirectFuture` can notify the connection at once, without a further loop iteration.
         future: DirectFuture[ProduceResponse] = DirectFuture(loop=asyncio.get_running_loop())
         future.on_done = None
         self.when_done(partial(_respond, future))
@@ -425,6 +448,9 @@ class Produce:
 async def _await_appends(
     appending: Coroutine[Any, Any, Reply[ProduceResponse | None]], busy: asyncio.Future[None]
 ) -> ProduceResponse | None:
+    """Finish the paused appends, then resolve `busy` so that the connection serves its next
+    request.
+    """
     try:
         reply = await appending
     finally:

@@ -62,8 +62,8 @@ class RefusedBatches:
             return
         self._expire(now_ms)
         key = _key(topic, index, header)
-        known = self.refusals.get(key)
-        if known is None or header.base_sequence <= known.sequence:
+        earlier_refusal = self.refusals.get(key)
+        if earlier_refusal is None or header.base_sequence <= earlier_refusal.sequence:
             self.refusals[key] = _Refusal(header.base_sequence, code, now_ms + REFUSAL_TTL_MS)
             self.refusals.move_to_end(key)
         if len(self.refusals) > REFUSALS_MAX:
@@ -106,6 +106,9 @@ def _key(topic: str | bytes, index: int, header: BatchHeader) -> tuple[int, ...]
 
 
 def _sequenced_header(batch: Buffer | None) -> BatchHeader | None:
+    """Return the batch's header, or None if it is malformed or lacks a producer id or a
+    sequence.
+    """
     try:
         header = read_header(batch or b"")
     except DecodeError:

@@ -91,6 +91,7 @@ class _BareToken(EncodedResponse):
 async def _process_bare_token(
     sasl: Authentication, exchange: Exchange, token: bytes, services: BrokerServices, host: str
 ) -> _BareToken | None:
+    """Process a token that came without a request header. A failure gets no response."""
     response = await _process_token(sasl, exchange, token, services, host)
     return None if response.error_code else _BareToken(response.auth_bytes)
 
@@ -98,7 +99,12 @@ async def _process_bare_token(
 async def _process_token(
     sasl: Authentication, exchange: Exchange, token: bytes, services: BrokerServices, host: str
 ) -> SaslAuthenticateResponse:
+    """Pass the client's token to the mechanism, and return the challenge, the success or the
+    failure.
+    """
+
     async def slow_down(*, is_right: bool) -> None:
+        """Delay the response if wrong passwords were recently tried for this user or address."""
         if not (user := exchange.user):
             return
         now_ms, base_ms = clock.now_ms(), sasl.listener.failure_delay_ms

@@ -105,12 +105,16 @@ class BrokerServices:
     )
     errors: ErrorCounts = field(default_factory=ErrorCounts)
     deadlines: Deadlines = field(default_factory=Deadlines)
+    """Expires waiting requests with one shared timer."""
     refused_batches: RefusedBatches = field(default_factory=RefusedBatches)
+    """Keeps a producer's next batch from overtaking one that was refused."""
     awaited_offsets: AwaitedOffsets = field(default_factory=AwaitedOffsets)
+    """Disconnects librdkafka producers that hang after AddOffsetsToTxn."""
     authorizer: Authorizer = field(default_factory=AllowAll)
     cut_off_effects: CutOffEffects = field(default_factory=CutOffEffects)
     """The connections and sessions that were closed when an administrator blocked a user."""
     guesses: PasswordGuessLimiter = field(default_factory=PasswordGuessLimiter)
+    """Delays the logins of clients that guess passwords."""
     departures: Departures = field(default_factory=Departures)
     """The brokers that were fenced or died a moment ago, for Metadata responses."""
     confirmation: Confirmation | None = None
@@ -141,7 +145,9 @@ class BrokerServices:
     archive: Archive | None = None
     """The storage for backups and tiered records, or None if none is configured."""
     mirror: LazyMirror | None = None
+    """Copies topics from other clusters. It is loaded when it is first needed."""
     repair: RepairService | None = None
+    """Replaces damaged ranges of logs with intact copies."""
     scrubber: Scrubber | None = None
     """Reads all logs periodically to find damage."""
     schemas: Callable[[], SchemaFollower] | None = None
@@ -153,4 +159,6 @@ class BrokerServices:
     metadata_request_pacer: SharedTurns = field(default_factory=SharedTurns)
     """Spreads Metadata requests that resume together over several iterations of the event loop."""
     producer_ids: ProducerIds = field(default_factory=ProducerIds)
+    """The range of producer ids that this broker has reserved."""
     topic_creation: TopicCreation = field(default_factory=TopicCreation)
+    """Creates the topics that clients need on demand."""

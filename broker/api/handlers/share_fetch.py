@@ -58,6 +58,7 @@ def handle(
     services: BrokerServices, context: RequestContext, request: ShareFetchRequest
 ) -> Reply[ShareFetchResponse]:
     try:
+        # The service that delivers records from the partitions that this broker leads.
         leader = share_leader(services, context)
         fetch = share_request(services, context, request)
         group_id = fetch.member.group_id
@@ -99,6 +100,10 @@ async def _delay_refusals(
 def _fetch_budget(
     services: BrokerServices, context: RequestContext, request: ShareFetchRequest
 ) -> ResponseBudget:
+    """Return the response's limits on records and bytes.
+
+    Raises INVALID_REQUEST for invalid options.
+    """
     mode = request.share_acquire_mode
     if mode not in (_BATCH_OPTIMIZED_MODE, _RECORD_LIMIT_MODE):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, f"acquire mode {mode} does not exist")

@@ -96,6 +96,7 @@ def check_partition_count(count: int) -> None:
 
 
 def _check_topic(services: BrokerServices, may_read: Permission, topic_id: Uuid) -> None:
+    """Raise an error if the topic id is unknown, or the client may not read the topic."""
     topic = services.metadata.state.topics.get(topic_id)
     if topic is None:
         raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)
@@ -103,6 +104,7 @@ def _check_topic(services: BrokerServices, may_read: Permission, topic_id: Uuid)
 
 
 def _check_leader(services: BrokerServices, verdict: Verdict, key: ShareKey) -> None:
+    """Raise NOT_LEADER_OR_FOLLOWER if another broker may have taken over the partition."""
     state = services.metadata.state
     partition = state.partition(key.topic_id, key.index)
     if partition is None and verdict.confirms_absence:

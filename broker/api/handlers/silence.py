@@ -32,34 +32,39 @@ def consumer_idle_time_entries(
     allows, sessions = services.authorizer.allows, services.fetch_sessions
     by_fetcher = None
     for name in paced(names):
-        reading = ClientPartition.named(name)
-        if reading is None or not (
+        client_partition = ClientPartition.named(name)
+        if client_partition is None or not (
             allows(session, Operation.DESCRIBE, ResourceType.GROUP, group_id)
-            and allows(session, Operation.DESCRIBE, ResourceType.TOPIC, reading.topic)
+            and allows(session, Operation.DESCRIBE, ResourceType.TOPIC, client_partition.topic)
         ):
             continue
-        if (topic_id := services.metadata.state.topic_ids.get(reading.topic)) is None:
+        if (topic_id := services.metadata.state.topic_ids.get(client_partition.topic)) is None:
             continue
         if by_fetcher is None:
             by_fetcher = sessions.by_fetcher()
-        fetcher = reading.client_id, reading.host
-        keys = (reading.topic, reading.partition), (topic_id, reading.partition)
+        fetcher = client_partition.client_id, client_partition.host
+        keys = (
+            (client_partition.topic, client_partition.partition),
+            (topic_id, client_partition.partition),
+        )
         fetch_ms = sessions.silent_ms(
             fetcher, by_fetcher.get(fetcher, ()), keys, services.clock.now_ms()
         )
         yield report_entry(
-            name, _measure_consumer_idle_times(services, group_id, reading, fetch_ms).encode()
+            name,
+            _measure_consumer_idle_times(services, group_id, client_partition, fetch_ms).encode(),
         )
 
 
 def _measure_consumer_idle_times(
-    services: BrokerServices, group_id: str, reading: ClientPartition, fetch_ms: int
+    services: BrokerServices, group_id: str, client_partition: ClientPartition, fetch_ms: int
 ) -> ConsumerIdleTimes:
     """Return `fetch_ms` with the ages of the last commit and assignment.
 
     The two ages are known only if this broker is the group's coordinator.
     """
     coordinator_partition = services.groups.partition_of(group_id)
+    # The coordinator's state for the group's partition, or None if it is not loaded here.
     machine = (
         None
         if coordinator_partition is None
@@ -73,7 +78,11 @@ def _measure_consumer_idle_times(
             None if timestamp_ms is None else max(services.clock.timestamp_ms() - timestamp_ms, 0)
         )
 
-    committed = machine.offsets.of_group(group_id).get(reading.topic, {}).get(reading.partition)
+    committed = (
+        machine.offsets.of_group(group_id)
+        .get(client_partition.topic, {})
+        .get(client_partition.partition)
+    )
     group = machine.groups.get(group_id)
     return ConsumerIdleTimes(
         fetch_ms,

@@ -158,8 +158,8 @@ class LazyHandler:
     def load(self) -> HandlerSpec:
         module = import_module(f"broker.api.handlers.{self._module}")
         specs = getattr(module, "HANDLERS", None) or (module.HANDLER,)
-        found: HandlerSpec = next(spec for spec in specs if spec.api_key is self.api_key)
-        return found
+        handler_spec: HandlerSpec = next(spec for spec in specs if spec.api_key is self.api_key)
+        return handler_spec
 
 
 Handler: TypeAlias = HandlerSpec | LazyHandler

@@ -56,6 +56,7 @@ def handle(
         return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
     check_metadata_version(services.metadata.state)
     group_ids = list(dict.fromkeys(paced(request.group_ids)))
+    # Ask the coordinator about each group. `outcomes` yields each id with its result or error.
     outcomes = submit_each(group_ids, lambda i: services.groups.ask(DescribeStreams(i)))
     return _respond(services, context, request, outcomes)
 
@@ -115,6 +116,9 @@ def _describe_group(group: StreamsGroup, configuration: Configuration) -> wire.D
 
 
 def _topic_info(topic: ManagedTopic, configuration: Configuration) -> wire.TopicInfo:
+    """Describe a changelog or repartition topic, with its computed partition count if there is
+    one.
+    """
     count = configuration.partition_counts.get(topic.name, topic.partition_count)
     configs = [wire.KeyValue(*config) for config in topic.configs]
     return wire.TopicInfo(topic.name, count, topic.replication_factor, configs)

@@ -119,6 +119,10 @@ def _parse_heartbeat(
 
 
 def _owned_tasks(request: StreamsGroupHeartbeatRequest) -> Tasks | None:
+    """Return the tasks that the member reports, or None if it sent none.
+
+    Warm-up tasks count as standby.
+    """
     active, standby, warmup = request.active_tasks, request.standby_tasks, request.warmup_tasks
     if active is None and standby is None and warmup is None:
         return None
@@ -151,6 +155,7 @@ async def _respond(
     request: StreamsGroupHeartbeatRequest,
     decided: asyncio.Future[StreamsHeartbeatResult],
 ) -> wire.StreamsGroupHeartbeatResponse:
+    """Await the coordinator's decision, create the missing topics, and return the response."""
     try:
         result = await decided
     except ProtocolError as error:
@@ -161,6 +166,7 @@ async def _respond(
             statuses[Status.MISSING_INTERNAL_TOPICS] += f"; {failure}"
             result = replace(result, statuses=statuses)
         else:
+            # The topics were created, so ask for the next heartbeat soon.
             interval_ms = min(result.heartbeat_interval_ms, FAST_HEARTBEAT_INTERVAL_MS_MIN)
             result = replace(result, heartbeat_interval_ms=interval_ms)
     return _response(request.member_id, context.api_version, result)
@@ -183,6 +189,7 @@ async def _create_missing_topics(
     refused = _unauthorized_topics(services, context, missing)
     if not refused and not services.authorizer.allows_all:
         try:
+            # Check the rights again with the controller's latest ACLs.
             await services.controller.catch_up.wait(ON_DEMAND_CATCH_UP_MS)
         except ProtocolError as error:
             return error.message

@@ -115,6 +115,7 @@ async def _commit(
     request: TxnOffsetCommitRequest,
     commit: CommitRequest,
 ) -> list[ErrorCode]:
+    """Verify the transaction, commit the offsets, and return the error code of each."""
     groups = services.groups
     coordinator_partition = await groups.wait_partition(request.group_id)
     connections = services.transactions.offset_connections
@@ -146,6 +147,8 @@ async def _wait_until_in_transaction(
             partition = services.replicas.partition(*key)
             if not services.admissions.verifies and version < _IMPLICIT_ADD_VERSION:
                 return
+            # An *admission* tracks one verification, and notices markers that arrive during it. It
+            # is None if no verification is needed.
             admission = partition.begin_admission(
                 request.producer_id, request.producer_epoch, even_if_open=even_if_open
             )

@@ -52,6 +52,7 @@ async def handle(
         await await_controller(call, timeout_ms)
     except ProtocolError as error:
         return fail(request, version, error.code, error.message)
+    # With the code NONE, `fail` builds the response of a success.
     return fail(request, version, ErrorCode.NONE, None)
 
 

@@ -53,10 +53,12 @@ async def call_archive(context: CallContext, arguments: Selection | RestoreReque
             "restart them, or start a local cluster with 'ottla up --archive DIR'",
         )
     if action is not Action.LIST:
+        # Raise an error if the cluster's `metadata.version` is too low for the archive.
         check_level(services.metadata.state)
     from broker.archive import reports
 
     selection = arguments if isinstance(arguments, Selection) else Selection()
+    # Masks the names of the topics that the user may not see.
     visible = VisibleTopics(services.authorizer, session, services.metadata.state.topic_ids)
     match action:
         case Action.STATUS:
@@ -126,6 +128,7 @@ def _masked_status(status: BackupStatus, visible: VisibleTopics) -> BackupStatus
 
 
 def _masked_points(points: Sequence[RestorePoint], visible: VisibleTopics) -> list[RestorePoint]:
+    """Return the restore points with hidden topic names masked in the text of what they lack."""
     return [replace(point, lacks=visible.text(point.lacks)) for point in paced(points)]
 
 
@@ -134,15 +137,20 @@ async def _find_point(archive: Archive, name: str) -> RestorePoint | None:
     from broker.archive.reports import describe_points
 
     if not archive.view.is_current:
-        unread = ProtocolError(ErrorCode.NOT_CONTROLLER, "the latest manifest is not read yet")
-        raise archive.view.refusal or archive.view.error or unread
+        not_read_error = ProtocolError(
+            ErrorCode.NOT_CONTROLLER, "the latest manifest is not read yet"
+        )
+        raise archive.view.refusal or archive.view.error or not_read_error
     if (manifest := archive.view.manifest) is None:
         return None
-    named = (point for point in manifest.points if name and point.name == name)
-    return next(iter(await Work(partial(describe_points, manifest.cluster_id, named))), None)
+    matching_points = (point for point in manifest.points if name and point.name == name)
+    return next(
+        iter(await Work(partial(describe_points, manifest.cluster_id, matching_points))), None
+    )
 
 
 async def _create_point(archive: Archive, name: str, validate_only: bool) -> list[RestorePoint]:
+    """Create a named restore point, and return it in a list. A dry run returns an empty list."""
     from broker.archive.reports import describe_points
 
     if await _find_point(archive, name) is not None:
@@ -158,6 +166,7 @@ async def _create_point(archive: Archive, name: str, validate_only: bool) -> lis
 
 
 async def _forget_point(archive: Archive, name: str, validate_only: bool) -> RestorePoint:
+    """Remove a named restore point, unless this is a dry run, and return it."""
     point = await _find_point(archive, name)
     if point is None:
         raise ProtocolError(
@@ -192,15 +201,17 @@ async def _release_restores(
                 f"no restored topic '{shown(name)}' waits for its release: 'ottla backup status' "
                 "shows those that do",
             )
-    chosen = sorted(
+    released_names = sorted(
         set(names) or (name for name, restore in restores.items() if restore.is_finished)
     )
-    for name in chosen:
+    for name in released_names:
         if not restores[name].is_finished:
             raise unfinished_restore_error(name)
     if not validate_only:
-        await services.controller.archive.release([restores[name].topic_id for name in chosen])
-    return chosen
+        await services.controller.archive.release(
+            [restores[name].topic_id for name in released_names]
+        )
+    return released_names
 
 
 HANDLERS = tuple(

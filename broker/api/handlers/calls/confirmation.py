@@ -49,8 +49,9 @@ async def allow_reads_while_isolated(
         )
         confirmation.declare_silent_brokers_dead()
     if problem is None and verdict is not None and (verdict.is_cut_off or verdict.is_outnumbered):
-        # A broker that is cut off refuses the other requests of `ottla doctor`, as an isolated
-        # broker does. This status therefore has to explain the problem.
+        # This broker reports no problem yet, but it is fenced or most brokers are silent. It then
+        # refuses the other requests of `ottla doctor`. This status therefore has to explain the
+        # problem.
         cause = (
             f"no controller confirms broker {services.node_id}, and most other brokers are silent, "
             "so it serves only what the remaining replicas confirm"

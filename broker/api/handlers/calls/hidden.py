@@ -71,10 +71,10 @@ async def has_hidden_entries(
         case Listing.TRANSACTIONS:
             describe_permission(ResourceType.TOPIC).check("__transaction_state")
             kind = ResourceType.TRANSACTIONAL_ID
-            known = await services.transactions.list_transactions()
+            transactions = await services.transactions.list_transactions()
             names = [
                 transaction.transactional_id
-                for transaction in paced(known)
+                for transaction in paced(transactions)
                 if str(transaction.producer_id) == subject
             ]
         case _:

@@ -28,11 +28,13 @@ _DESCRIBE_GROUP: Final = Access(Operation.DESCRIBE, ResourceType.GROUP, or_clust
 
 
 async def call_mirror(context: CallContext, parsed: object) -> object:
+    """Run the call's action in the mirror service. `parsed` is the call's parsed arguments."""
     services, session, action = context.services, context.session, context.call.action
     if action == "list" and not services.metadata.state.mirror_links:
         return []  # `ottla doctor` and the web console ask even without a mirror
     if action not in _ACTIONS_WITHOUT_CONTROLLER:
         await services.controller.catch_up.wait(CATCH_UP_MS)
+    # Raise an error if the cluster's `metadata.version` is too low for mirrors.
     check_level(services.metadata.state)
     actions = {} if services.mirror is None else (await services.mirror.load()).context.actions
     if action not in actions:

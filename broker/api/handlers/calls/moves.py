@@ -63,6 +63,7 @@ def _check_topics(context: CallContext, arguments: Arguments) -> None:
 async def _ask_controller(
     services: BrokerServices, action: str, arguments: Arguments, is_dry_run: bool
 ) -> object:
+    """Send the action to the controller's mover, and return its result as parsed JSON."""
     if (fault := level_fault(services.metadata.state, Level.GOALS, "this needs")) is not None:
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     text = await compute_in_thread(partial(json.dumps, arguments, default=as_json))
@@ -78,6 +79,7 @@ def _mask_topics(visible: VisibleTopics, value: object, field: str = "") -> obje
         case dict():
             return {name: _mask_topics(visible, item, name) for name, item in value.items()}
         case list() if field == "command":
+            # A command with a masked name would not work, so it is omitted.
             line = shlex.join(value)
             return value if visible.text(line) == line else []
         case list():
@@ -91,6 +93,9 @@ def _mask_topics(visible: VisibleTopics, value: object, field: str = "") -> obje
 async def _describe_replicas_on_broker(
     services: BrokerServices, visible: VisibleTopics, broker_id: int | None
 ) -> Holdings:
+    """Return a broker's holdings, with the reason why it cannot be unregistered, if there is
+    one.
+    """
     if broker_id is None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "holdings needs a broker")
     await services.controller.catch_up.wait(CALL_MS_MAX)

@@ -66,6 +66,7 @@ def embedded_call(request: IncrementalAlterConfigsRequest) -> OttlaCallRequest |
     call = CALLS.get(resource.resource_name)
     if call is not None and call.arguments is NoArguments:
         return OttlaCallRequest(call.name, request.validate_only, b"{}")
+    # The JSON arguments are split over entries that all have this setting's name.
     setting = arguments_setting(family)
     is_well_formed = all(config.name == setting for config in paced(resource.configs))
     # If the request names any other setting, the arguments stay empty. They are then refused as
@@ -86,6 +87,7 @@ def _user_call(resource: AlterConfigsResource, validate_only: bool) -> OttlaCall
         for config in configs
     )
     settings = [(config.name, config.value or "") for config in configs] if is_well_formed else []
+    # A password change has the current password first, and then one entry for each mechanism.
     if settings and settings[0][0] == CURRENT_PASSWORD:
         new = tuple(NewPassword(*setting) for setting in settings[1:])
         text = encode_without_defaults(PasswordChange(name, settings[0][1], new))
@@ -133,6 +135,7 @@ async def serve_call_via_alter_configs(
 def user_entries(
     services: BrokerServices, session: Session, names: Sequence[str] | None
 ) -> list[DescribeConfigsResourceResult]:
+    """Return the groups and the cut-off (blocked access) of users, as DescribeConfigs entries."""
     from broker.api.handlers.calls.user import user_statuses
 
     about = "The groups and the cut-off of a user, as JSON."
@@ -145,6 +148,7 @@ def user_entries(
 def deleted_topic_entries(
     services: BrokerServices, session: Session
 ) -> list[DescribeConfigsResourceResult]:
+    """Return the topics that can be undeleted, as DescribeConfigs entries."""
     return [
         _entry(
             f"{topic.name}/{topic.topic_id}",
@@ -156,6 +160,7 @@ def deleted_topic_entries(
 
 
 def registry_entries(services: BrokerServices) -> list[DescribeConfigsResourceResult]:
+    """Return the address of the schema registry, as DescribeConfigs entries."""
     return [
         DescribeConfigsResourceResult(
             name=name, value=value, read_only=True, config_type=ConfigType.STRING.value

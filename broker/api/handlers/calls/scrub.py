@@ -42,6 +42,10 @@ REPAIR_MS_MAX: Final = 60_000
 async def call_scrubber(
     context: CallContext, arguments: Arguments
 ) -> ScrubStatus | list[DamagedRange] | None:
+    """Run the call's action and return the scrubber's status.
+
+    GIVE_UP returns the lost ranges instead.
+    """
     services, session, validate_only = context.services, context.session, context.validate_only
     scrubber, repair, action = services.scrubber, services.repair, context.call.action
     if scrubber is None or repair is None:
@@ -82,6 +86,7 @@ async def call_scrubber(
 
 
 def damaged_range(status: RangeStatus) -> DamagedRange:
+    """Convert the repair service's status of a range to the form that calls return."""
     return DamagedRange(
         topic=status.topic,
         partition=status.partition,
@@ -109,6 +114,10 @@ def range_problems(ranges: Sequence[RangeStatus]) -> Iterator[Problem]:
 def _directory_status(
     scrub: DirectoryScrub, topic: str | None, visible: VisibleTopics
 ) -> DirectoryStatus:
+    """Return the progress of scrubbing one log directory.
+
+    Passes that an operator requested take precedence over scheduled ones.
+    """
     state, running = scrub.current(), scrub.running()
     passes = [
         scrub_pass

@@ -81,11 +81,12 @@ def _describe_account(state: ClusterState, name: str) -> Account:
 
 
 def _credentials(state: ClusterState, name: str) -> dict[ScramMechanism, ScramCredential]:
-    known = state.scram_credentials
+    """Return the user's SCRAM credentials by mechanism."""
+    all_credentials = state.scram_credentials
     return {
-        mechanism: known[name, mechanism]
+        mechanism: all_credentials[name, mechanism]
         for mechanism in ScramMechanism
-        if (name, mechanism) in known
+        if (name, mechanism) in all_credentials
     }
 
 
@@ -132,14 +133,14 @@ async def change_password(context: CallContext, change: PasswordChange) -> tuple
         context.check_right(_ALTER, CLUSTER_NAME)
     values = {password.mechanism: password.salted for password in change.new}
     _check_request(context, [change.current, *values.values()])
-    before = _credentials(services.metadata.state, name)
-    if not before:
+    old_credentials = _credentials(services.metadata.state, name)
+    if not old_credentials:
         raise _credential_error(
             "you have no password in this cluster; an administrator can set one"
         )
     upsertions = [
         (name, int(key), _new_credential(key, values.get(key.sasl_name, ""), old.iterations))
-        for key, old in before.items()
+        for key, old in old_credentials.items()
     ]
     if not await _verify_password(services, host, name, change.current):
         raise _credential_error("the current password is wrong; nothing was changed")
@@ -147,7 +148,8 @@ async def change_password(context: CallContext, change: PasswordChange) -> tuple
     # meanwhile, and this change must not undo that.
     await services.controller.catch_up.wait(CONTROLLER_TIMEOUT_MS)
     state = services.metadata.state
-    if _credentials(state, name) != before or not state.admits(f"User:{name}"):
+    # `admits` is False for a user who is cut off.
+    if _credentials(state, name) != old_credentials or not state.admits(f"User:{name}"):
         raise _credential_error("somebody has just changed this user; your change was not made")
     code, message = (
         await await_controller(
@@ -161,6 +163,7 @@ async def change_password(context: CallContext, change: PasswordChange) -> tuple
 
 
 def _new_credential(mechanism: ScramMechanism, value: str, iterations: int) -> ScramCredential:
+    """Build a credential from `value`, which is "salt,salted password" in hexadecimal."""
     try:
         salt, salted = map(bytes.fromhex, value.split(","))
     except ValueError:
@@ -177,6 +180,7 @@ def _key_deriver() -> KeyDeriver:
 
 
 async def _verify_password(services: BrokerServices, host: str, name: str, password: str) -> bool:
+    """Return whether the password is right, after the delay that slows down guessing."""
     exchange = PlainExchange(Credentials(services.metadata), _key_deriver(), host)
     is_right = True
     try:
