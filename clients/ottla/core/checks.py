@@ -11,5 +11,5 @@ def check(condition: bool, message: str, **state: object) -> None:
     Use this only for bugs in Ottla. Faults of a peer or a disk have their own kinds of error.
     """
     if not condition:
-        shown = ", ".join(f"{name}={value!r}" for name, value in state.items())
-        raise InvariantError(f"{message} ({shown})" if shown else message)
+        state_text = ", ".join(f"{name}={value!r}" for name, value in state.items())
+        raise InvariantError(f"{message} ({state_text})" if state_text else message)

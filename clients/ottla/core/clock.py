@@ -27,6 +27,7 @@ _USE_CLUSTER_TIME_AFTER_MS: Final = 1_000
 _SUSPEND_MS_MAX: Final = 100 * 86_400_000
 """The largest forward jump that a suspended machine can plausibly explain."""
 _CLUSTER_TIME_AGE_MS_MAX: Final = 60_000
+"""From this age on, `estimate_ms` does not prefer a received cluster time."""
 _ANY_CLOCK_OFFSET_MS: Final = range(-(2**63), 2**63)
 
 
@@ -90,7 +91,7 @@ class ClusterTime(NamedTuple):
     confirms the jump. It is negative if that clock is behind.
     """
     wait_ms: int = 0
-    """The running time after which the unconfirmed clock is accepted."""
+    """How long the cluster must run before it accepts the unconfirmed jump."""
 
 
 class _ReceivedTime(NamedTuple):
@@ -134,6 +135,7 @@ class ClusterClock:
         """Record the cluster's time that this node has just received from the controller."""
         now_ms, previous, differs_since_ms = self.now_ms(), self._received, None
         if abs(self.machine.timestamp_ms() - time.timestamp_ms) > TOLERANCE_MS:
+            # In the first received time, a difference counts as lasting at once.
             differs_since_ms = (
                 now_ms - _USE_CLUSTER_TIME_AFTER_MS
                 if previous is None
@@ -148,6 +150,7 @@ class ClusterClock:
         )
         cluster_offset_ms = time.timestamp_ms - now_ms
         agreeing_ms = range(cluster_offset_ms - TOLERANCE_MS, cluster_offset_ms + TOLERANCE_MS + 1)
+        # The empty range means that an overruled machine clock never counts as agreeing.
         self._agreeing_offsets_ms = range(0) if self._received.is_overruled else agreeing_ms
 
     def time(self) -> ClusterTime | None:
@@ -169,6 +172,7 @@ class ClusterClock:
         return self._timestamp_on_disagreement(machine_ms)
 
     def _timestamp_on_disagreement(self, machine_ms: int) -> int:
+        """Choose between the machine's time and the cluster's time for timestamps on data."""
         received = self._received
         assert received is not None
         cluster_ms = self._cluster_ms(received)
@@ -199,6 +203,7 @@ class ClusterClock:
         return cluster_ms if received.time.has_majority else min(machine_ms, cluster_ms)
 
     def _cluster_ms(self, received: _ReceivedTime) -> int:
+        """Return the received cluster time, advanced by the monotonic time since its receipt."""
         return received.time.timestamp_ms + self.machine.now_ms() - received.now_ms
 
 

@@ -35,14 +35,14 @@ def murmur2(data: bytes) -> int:
     length = len(data)
     multiplier = 0x5BD1E995
     value = (0x9747B28C ^ length) & 0xFFFFFFFF
-    whole = length & ~3
-    for position in range(0, whole, 4):
+    whole_words_end = length & ~3
+    for position in range(0, whole_words_end, 4):
         word = int.from_bytes(data[position : position + 4], "little")
         word = (word * multiplier) & 0xFFFFFFFF
         word ^= word >> 24
         word = (word * multiplier) & 0xFFFFFFFF
         value = ((value * multiplier) & 0xFFFFFFFF) ^ word
-    if tail := data[whole:]:
+    if tail := data[whole_words_end:]:
         value ^= int.from_bytes(tail, "little")
         value = (value * multiplier) & 0xFFFFFFFF
     value ^= value >> 13

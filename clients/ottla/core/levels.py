@@ -47,7 +47,7 @@ class Level:
     ARCHIVE: Final = 27
     """Backups, restores and tiered topics."""
     AUDIT_TOPIC: Final = 27
-    """A broker takes over its own partition of the audit topic."""
+    """A broker becomes the leader of its own partition of the audit topic."""
     DEFAULT_MIN_ISR: Final = 27
     """The cluster always has a default of min.insync.replicas (KIP-966)."""
     DELETED_TOPICS: Final = 27
@@ -117,7 +117,9 @@ class Level:
     # 0.6.0
     BLOCK_CHECKSUMS: Final = 30
     CONFIRMATIONS: Final = 30
-    """The controller confirms brokers, and voters send each other keepalives."""
+    """The controller confirms to brokers that they are still members, and voters send each other
+    keepalives.
+    """
     DIRECTORIES: Final = 30
     """The controller knows each log directory, its mount point, its space and its replicas."""
     KEPT_MIN_ISR: Final = 30
@@ -127,7 +129,10 @@ class Level:
     before a removal report their progress.
     """
     SET_ASIDE_FOLDERS: Final = 30
-    """Brokers report the folders with committed records that they have set aside."""
+    """Brokers report the folders with committed records that they have set aside.
+
+    A folder is *set aside* if it is moved out of the log and kept for an operator.
+    """
 
     # 0.7.0
     SUCCESSORS: Final = 31

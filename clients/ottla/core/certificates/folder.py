@@ -130,6 +130,7 @@ class CertificateFolder:
     def store(self, name: str, *chain: x509.Certificate) -> None:
         """Store the certificate of a name, followed by that of its authority."""
         data = b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
+        # Only the certificates of nodes and clients have a chain, and only they can be revoked.
         if len(chain) > 1:
             existing_lines = _read(self.path / _SERIALS_FILE) or b""
             serials = {*self.serials(name), chain[0].serial_number} - self._recorded_serials(name)
@@ -145,9 +146,12 @@ class CertificateFolder:
         )
 
     def _recorded_serials(self, name: str) -> set[int]:
-        line = rb"^%s ([0-9A-F]+)\r?$" % re.escape(name.encode())
-        found = re.findall(line, _read(self.path / _SERIALS_FILE) or b"", re.MULTILINE)
-        return {int(serial, 16) for serial in found}
+        """Return the serial numbers that ``serials.txt`` lists for a name."""
+        line_pattern = rb"^%s ([0-9A-F]+)\r?$" % re.escape(name.encode())
+        hex_serials = re.findall(
+            line_pattern, _read(self.path / _SERIALS_FILE) or b"", re.MULTILINE
+        )
+        return {int(serial, 16) for serial in hex_serials}
 
     def revocation_lists(self) -> list[x509.CertificateRevocationList]:
         file = self.path / REVOKED

@@ -188,14 +188,15 @@ def _write_revocation_lists(
         authority = folder.authority(name)
         if authority is None:
             raise _no_authority_error(folder)
-        revoked, number = dict.fromkeys(sorted(added.get(kind, ())), now), 1
+        # `number` is the CRL number, which must increase with each new list.
+        revoked, crl_number = dict.fromkeys(sorted(added.get(kind, ())), now), 1
         for former_list in former_lists:
             if former_list.is_signature_valid(authority.key.public_key()):
                 revoked |= {entry.serial_number: entry.revocation_date_utc for entry in former_list}
-                number += former_list.extensions.get_extension_for_class(
+                crl_number += former_list.extensions.get_extension_for_class(
                     x509.CRLNumber
                 ).value.crl_number
-        lists.append(revocation_list(authority, revoked, number, now))
+        lists.append(revocation_list(authority, revoked, crl_number, now))
     folder.store_revocation_lists(lists)
 
 
@@ -245,6 +246,7 @@ def _check_names_unused(
                 f"{name} has a certificate already: 'ottla certs renew' renews it; to change its "
                 f"names, delete {folder.file(name, 'pem')} and create it again"
             )
+    # Maps each name in a node's certificate, including `node-ID`, to that node's file name.
     owners = {
         alternative: name
         for name, certificate in _issued_certificates(folder, Kind.NODE).items()

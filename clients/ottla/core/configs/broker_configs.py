@@ -51,10 +51,10 @@ def limits_by_host(value: str) -> dict[str, int]:
     """
     limits = {}
     for entry in filter(None, map(str.strip, value.split(","))):
-        found = _HOST_LIMIT.fullmatch(entry) if len(entry) <= _HOST_LIMIT_LENGTH_MAX else None
-        if found is None or int(found["limit"]) > INT_MAX:
+        entry_match = _HOST_LIMIT.fullmatch(entry) if len(entry) <= _HOST_LIMIT_LENGTH_MAX else None
+        if entry_match is None or int(entry_match["limit"]) > INT_MAX:
             raise ValueError(f"'{shown(entry)}' is not a host with a number of connections")
-        limits[found["bracketed"] or found["host"]] = int(found["limit"])
+        limits[entry_match["bracketed"] or entry_match["host"]] = int(entry_match["limit"])
     return limits
 
 
@@ -195,6 +195,7 @@ _HEALING_FILE_CONFIGS: Final = (
     HEALING_RATE,
     HEALING_DISK_PERCENT,
 )
+"""The healing settings that may also appear in a node's settings file."""
 HEALING_CONFIGS: Final = (*_HEALING_FILE_CONFIGS, HEALING_PAUSED)
 
 TOPIC_DEFAULTS: Final[Mapping[str, ConfigSpec]] = {
@@ -225,6 +226,7 @@ DYNAMIC_BROKER_CONFIGS: Final[Mapping[str, ConfigSpec]] = {
     **TOPIC_DEFAULTS,
     **{config.name: config for config in _BROKER_LEVEL_CONFIGS},
 }
+"""The settings that a node's file can set and that can also be changed at run time."""
 
 _THREAD_POOL_DOCUMENTATION: Final = "Size of a thread pool. Ottla has none."
 _TIERED_DOCUMENTATION: Final = "A detail of Kafka's tiered storage."

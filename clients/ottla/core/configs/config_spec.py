@@ -3,8 +3,8 @@ meaning.
 
 The tables of these specifications (topic_configs.py, group_configs.py, broker_configs.py) are the
 only source. The controller validates with them, DescribeConfigs shows them, and the code that
-applies a setting takes its default from them. Values are passed as strings, and only that last code
-parses them. A *fault* is the error message for an invalid value.
+applies a setting takes its default from them. Values are passed as strings, and only the code that
+applies a setting parses them. A *fault* is the error message for an invalid value.
 
 A value is stored and reported in its canonical form, which is that of Kafka's DescribeConfigs:
 without blanks, booleans in lower case, numbers as Java writes them.
@@ -69,10 +69,10 @@ class ConfigSpec:
         The sentence names the allowed values. It begins as Kafka's does, because programs match
         that text.
         """
-        if (found := self.find_fault(value)) is None:
+        if (reason := self.find_fault(value)) is None:
             return None
         return (
-            f"Invalid value {shown(value)} for configuration {self.name}: {found}; allowed is "
+            f"Invalid value {shown(value)} for configuration {self.name}: {reason}; allowed is "
             f"{self.allowed}"
         )
 
@@ -193,7 +193,7 @@ def int_config(
         if maximum != LONG_MAX
         else f"a whole number of at least {minimum}"
     )
-    finder = number_fault(parse_int, minimum, maximum)
+    find_fault = number_fault(parse_int, minimum, maximum)
     return ConfigSpec(
         name,
         config_type,
@@ -201,7 +201,7 @@ def int_config(
         documentation,
         broker_setting,
         allowed,
-        finder,
+        find_fault,
         minimum,
         None if maximum in (INT_MAX, LONG_MAX) else maximum,
     )
@@ -247,8 +247,8 @@ def boolean_config(
     name: str, documentation: str, *, default: str = "false", broker_setting: str | None = None
 ) -> ConfigSpec:
     def find(value: str) -> str | None:
-        known = value.strip().lower() in ("true", "false")
-        return None if known else f"'{shown(value)}' is neither true nor false"
+        is_boolean = value.strip().lower() in ("true", "false")
+        return None if is_boolean else f"'{shown(value)}' is neither true nor false"
 
     return ConfigSpec(
         name, ConfigType.BOOLEAN, default, documentation, broker_setting, "true or false", find

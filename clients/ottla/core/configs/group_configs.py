@@ -58,18 +58,18 @@ def reset_duration_ms(value: str) -> int | None:
 
     The result is at most LONG_MAX.
     """
-    found = re.fullmatch(_BY_DURATION, value)
-    if found is None:
+    duration_match = re.fullmatch(_BY_DURATION, value)
+    if duration_match is None:
         return None
-    *whole, fraction = found.groups("0")
-    days, hours, minutes, seconds = map(int, whole)
+    *whole_units, fraction = duration_match.groups("0")
+    days, hours, minutes, seconds = map(int, whole_units)
     seconds += ((days * 24 + hours) * 60 + minutes) * 60
     return min(seconds * 1000 + int(fraction.ljust(3, "0")[:3]), LONG_MAX)
 
 
 def _offset_reset_fault(value: str) -> str | None:
-    known = value in ("earliest", "latest") or reset_duration_ms(value) is not None
-    return None if known else f"'{shown(value)}' is not known"
+    is_valid = value in ("earliest", "latest") or reset_duration_ms(value) is not None
+    return None if is_valid else f"'{shown(value)}' is not known"
 
 
 def _dead_letter_topic_fault(value: str) -> str | None:
@@ -79,8 +79,8 @@ def _dead_letter_topic_fault(value: str) -> str | None:
 
 
 def _tags_fault(value: str) -> str | None:
-    has_gap = value.strip() and not all(tag.strip() for tag in value.split(","))
-    return "a tag is empty" if has_gap else None
+    has_empty_tag = value.strip() and not all(tag.strip() for tag in value.split(","))
+    return "a tag is empty" if has_empty_tag else None
 
 
 def _int_group_config(

@@ -64,6 +64,9 @@ class OnMirror(Enum):
     """How a mirrored topic gets the value of a setting.
 
     Users cannot change a value that follows the source.
+
+    The *source* is the topic in the other cluster, and the *copy* is the mirrored topic in this
+    one.
     """
 
     FOLLOW_OWN = auto()
@@ -428,7 +431,8 @@ _ALL_SETTINGS: Final = (
             broker_setting="min.insync.replicas",
         ),
         level=Level.FIRST,
-        # A restore and a new copy keep a higher value if they have enough replicas for it.
+        # A restored topic and a new mirrored topic keep the original's value if it is higher and
+        # they have enough replicas for it.
         mirror=OnMirror.LOCAL,
     ),
     TopicSetting(
@@ -674,6 +678,7 @@ def _tiered_fault(values: Mapping[str, str]) -> str | None:
         return f"a compacted topic cannot be tiered; turn {REMOTE_STORAGE_ENABLE} off"
     for name in ("retention.ms", "retention.bytes"):
         local, total = _effective_int(values, f"local.{name}"), _effective_int(values, name)
+        # A local retention of -2 means the total retention. A retention of -1 means no limit.
         if local in (-2, total):
             continue
         if _is_true(values, _COPY_DISABLE):

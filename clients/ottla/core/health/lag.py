@@ -33,6 +33,7 @@ def lag_of(
     offsets = log_end_offset - min(max(committed_offset, log_start_offset), log_end_offset)
     if offsets > EXACT_OFFSETS:
         return offsets
+    # The shift keeps only the bits of the offsets from the group's position on.
     return offsets - (skipped >> (EXACT_OFFSETS - offsets)).bit_count()
 
 
@@ -82,19 +83,20 @@ class SkippedOffsets:
         if not (header.is_transactional or header.is_control):
             return
         end = header.next_offset
+        # Slide the window forward, and forget the oldest offsets.
         if end - self._base > 2 * _TRACKED_OFFSETS:
             shift = end - _TRACKED_OFFSETS - self._base
             self._base += shift
             self._skipped >>= shift
             self._open_transactions = {
-                key: left
-                for key, bits in self._open_transactions.items()
-                if (left := bits >> shift)
+                producer_id: remaining_bits
+                for producer_id, bits in self._open_transactions.items()
+                if (remaining_bits := bits >> shift)
             }
         bits = self._mask_below(end) ^ self._mask_below(header.base_offset)
         if header.is_control:
-            ended = self._open_transactions.pop(header.producer_id, 0)
-            self._skipped |= bits | ended if is_abort else bits
+            transaction_bits = self._open_transactions.pop(header.producer_id, 0)
+            self._skipped |= bits | transaction_bits if is_abort else bits
         else:
             self._open_transactions[header.producer_id] = (
                 self._open_transactions.get(header.producer_id, 0) | bits
@@ -102,10 +104,12 @@ class SkippedOffsets:
 
     def truncate_to(self, offset: int) -> None:
         """Forget the offsets from `offset` on."""
-        kept = self._mask_below(min(offset, self._base + 2 * _TRACKED_OFFSETS))
-        self._skipped &= kept
+        kept_mask = self._mask_below(min(offset, self._base + 2 * _TRACKED_OFFSETS))
+        self._skipped &= kept_mask
         self._open_transactions = {
-            key: bits & kept for key, bits in self._open_transactions.items() if bits & kept
+            producer_id: bits & kept_mask
+            for producer_id, bits in self._open_transactions.items()
+            if bits & kept_mask
         }
         self._base = min(self._base, offset)
 
@@ -124,4 +128,5 @@ class SkippedOffsets:
         return offset >= self._base and bool(self._skipped >> (offset - self._base) & 1)
 
     def _mask_below(self, offset: int) -> int:
+        """Return the set of all offsets from `_base` up to `offset` (exclusive), as bits."""
         return (1 << max(0, offset - self._base)) - 1

@@ -20,6 +20,7 @@ from ottla.core.health.steps import Action, Step, command_step, manual_step, rem
 CONTROLLERS_MIN: Final = 3
 """The smallest quorum that keeps its majority while one voter is stopped."""
 VOTER_SILENT_MS_MAX: Final = 1_000
+"""The longest time since a voter's last response for which it is up to date (inclusive)."""
 VOTER_LAG_MAX: Final = 100
 """The most metadata log entries that a voter may lag by and still be up to date (inclusive).
 
@@ -83,8 +84,10 @@ def obstacles_to_stop(
         return [_make_obstacle("no controller is active, so no leader can move", start)]
     partitions_by_obstacle: dict[Obstacle, list[str]] = {}
     for partition in partitions:
-        if (found := _partition_obstacle(node_id, partition, live_brokers, machine)) is not None:
-            partitions_by_obstacle.setdefault(found, []).append(
+        if (
+            partition_obstacle := _partition_obstacle(node_id, partition, live_brokers, machine)
+        ) is not None:
+            partitions_by_obstacle.setdefault(partition_obstacle, []).append(
                 f"{partition.topic}-{partition.index}"
             )
     obstacles = [*_quorum_obstacles(node_id, voters, controller_count)]
@@ -106,8 +109,10 @@ def _partition_obstacle(
         return None
     if partition.leader_id is None:
         return _leaderless_obstacle(node_id, partition, live)
-    others = {*partition.replicas} - {node_id, *machine}
-    in_sync = {replica for replica in others if replica in partition.isr and replica in live}
+    other_replicas = {*partition.replicas} - {node_id, *machine}
+    in_sync = {
+        replica for replica in other_replicas if replica in partition.isr and replica in live
+    }
     if len(in_sync) >= required_in_sync(partition, partition.min_insync_replicas):
         return None
     if node_id not in partition.isr:
@@ -116,16 +121,17 @@ def _partition_obstacle(
         text = f"wait until broker {node_id} has caught up"
         wait = manual_step(Action.WAIT, text, node_ids=[node_id])
         return _make_obstacle("writes are already blocked", wait)
-    if missing := others - in_sync:
+    if out_of_sync := other_replicas - in_sync:
         effect = "writes would be blocked" if in_sync else "no in-sync replica would remain"
-        text = f"wait until broker {_join_with_or(missing)} is in sync"
-        if missing.issubset(partition.adding_replicas):
+        text = f"wait until broker {_join_with_or(out_of_sync)} is in sync"
+        if out_of_sync.issubset(partition.adding_replicas):
             text += (
                 ", which takes until a move has copied the partition ('ottla reassign status'); "
                 "a higher --throttle shortens that"
             )
-        return _make_obstacle(effect, manual_step(Action.WAIT, text, node_ids=missing))
-    if len(partition.replicas) - len(others) > 1:
+        return _make_obstacle(effect, manual_step(Action.WAIT, text, node_ids=out_of_sync))
+    # All replicas elsewhere are in sync, but there are too few of them, so waiting cannot help.
+    if len(partition.replicas) - len(other_replicas) > 1:
         cause = "several replicas are on this machine"
         if {*live} - {*partition.replicas, *machine}:
             return _make_obstacle(
@@ -134,7 +140,7 @@ def _partition_obstacle(
         return _make_obstacle(
             cause, manual_step(Action.ADD_BROKER, "add a machine"), is_permanent=True
         )
-    if not others:
+    if not other_replicas:
         return _only_replica_obstacle(node_id)
     step = manual_step(Action.CHANGE_SETTINGS, "lower it, or add a replica")
     return _make_obstacle("min.insync.replicas requires every replica", step, is_permanent=True)
@@ -167,14 +173,15 @@ def _only_replica_obstacle(node_id: int) -> Obstacle:
 def _quorum_obstacles(
     node_id: int, voters: Sequence[VoterState], controller_count: int
 ) -> Iterator[Obstacle]:
-    others = [voter for voter in voters if voter.node_id != node_id]
-    missing = [voter.node_id for voter in others if not voter.is_current]
-    if len(others) == len(voters) or 2 * (len(others) - len(missing)) > len(voters):
+    """Yield an obstacle if the node is a voter and the other up-to-date voters are no majority."""
+    other_voters = [voter for voter in voters if voter.node_id != node_id]
+    lagging_ids = [voter.node_id for voter in other_voters if not voter.is_current]
+    if len(other_voters) == len(voters) or 2 * (len(other_voters) - len(lagging_ids)) > len(voters):
         return
     effect = "the quorum would lose its majority"
-    if missing:
-        text = f"wait until controller {_join_with_or(missing)} has caught up"
-        yield _make_obstacle(effect, manual_step(Action.WAIT, text, node_ids=missing))
+    if lagging_ids:
+        text = f"wait until controller {_join_with_or(lagging_ids)} has caught up"
+        yield _make_obstacle(effect, manual_step(Action.WAIT, text, node_ids=lagging_ids))
     elif controller_count >= CONTROLLERS_MIN:
         effect += f", because only {len(voters)} of {controller_count} controllers are voters"
         text = "follow the steps that the other controllers report in /health/ready"

@@ -161,6 +161,7 @@ _WARNING_KINDS: Final = frozenset(
         ProblemKind.MIRROR_SOURCE_WRITTEN,
     }
 )
+"""The kinds of problems with which a node still counts as ready."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -239,17 +240,17 @@ def encode_within_limit(entries: Sequence[Mapping[str, object]]) -> str:
     If the report is too long, the structured steps are dropped before any problem is. Little is
     lost, because `remedy` contains the same steps as text.
     """
-    listed: list[Mapping[str, object]] = [
+    reported_entries: list[Mapping[str, object]] = [
         {name: value for name, value in entry.items() if name != "steps"} for entry in entries
     ]
-    while (spare_bytes := _REPORT_BYTES_MAX - len(json.dumps(listed))) < 0:
-        listed.pop()
-    for index, short in enumerate(listed):
-        steps_bytes = len(json.dumps(entries[index])) - len(json.dumps(short))
+    while (spare_bytes := _REPORT_BYTES_MAX - len(json.dumps(reported_entries))) < 0:
+        reported_entries.pop()
+    for index, without_steps in enumerate(reported_entries):
+        steps_bytes = len(json.dumps(entries[index])) - len(json.dumps(without_steps))
         if steps_bytes <= spare_bytes:
-            listed[index] = entries[index]
+            reported_entries[index] = entries[index]
             spare_bytes -= steps_bytes
-    return json.dumps(listed)
+    return json.dumps(reported_entries)
 
 
 def decode_problems(text: str, node: str = "") -> list[ReportedProblem]:

@@ -63,6 +63,7 @@ def unclean_election_steps(partitions: Iterable[tuple[str, int]], condition: str
     """
     options: defaultdict[str, list[str | int]] = defaultdict(list)
     for topic, index in sorted(partitions):
+        # Each partition adds two words to the command.
         if len(options[topic]) < 2 * PARTITIONS_MAX:
             options[topic] += ("--partition", index)
     steps = [

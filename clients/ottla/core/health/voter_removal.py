@@ -14,15 +14,18 @@ def removal_refusal(node_id: int, voters: Collection[int], silent: Collection[in
     `silent` contains the voters that do not respond to the leader.
     """
     remaining = sorted(voter for voter in voters if voter != node_id)
-    missing = [voter for voter in remaining if voter in silent]
-    if not missing or 2 * len(missing) < len(remaining):
+    silent_remaining = [voter for voter in remaining if voter in silent]
+    if not silent_remaining or 2 * len(silent_remaining) < len(remaining):
         return None
-    if len(missing) == 1:
-        subject, advice = f"voter {missing[0]} does", "Start it first. If you meant to remove it"
+    if len(silent_remaining) == 1:
+        subject, advice = (
+            f"voter {silent_remaining[0]} does",
+            "Start it first. If you meant to remove it",
+        )
     else:
-        subject = f"voters {', '.join(map(str, missing))} do"
+        subject = f"voters {', '.join(map(str, silent_remaining))} do"
         advice = "Start them first. If you meant to remove them"
-    commands = " and ".join(f"'ottla quorum remove-voter {voter}'" for voter in missing)
+    commands = " and ".join(f"'ottla quorum remove-voter {voter}'" for voter in silent_remaining)
     return (
         f"voter {node_id} cannot be removed: {subject} not respond, so the remaining voters "
         f"{', '.join(map(str, remaining))} would have no majority. {advice}, run {commands}"

@@ -28,6 +28,7 @@ def balance_replicas(layout: Layout, *, level_bytes: bool) -> None:
     topics = [*reversed(layout.topics.values())]
     for partitions in topics:
         _spread_replicas(layout, partitions, evens_totals=False)
+    # Repeat until a whole pass moves nothing.
     while sum(_spread_replicas(layout, partitions, evens_totals=True) for partitions in topics):
         pass
     for _ in range(SWAPS_MAX if level_bytes else 0):
@@ -51,15 +52,19 @@ def _spread_replicas(
     # `weight` makes one byte cost more than all moves together. The optimizer thus minimizes the
     # copied bytes first, and the number of moved replicas second.
     items = [
+        # The arguments are the planned brokers, the current ones, the allowed ones and the cost of
+        # a move.
         Item({*p.replicas}, frozenset(p.place.replicas), eligible, p.place.size_bytes * weight + 1)
         for p in movable
     ]
-    planned = {id(item): partition for item, partition in zip(items, movable, strict=True)}
+    partition_by_item_id = {
+        id(item): partition for item, partition in zip(items, movable, strict=True)
+    }
     spread = SpreadOptimizer(
         items,
         [*eligible],
         racks=layout.racks,
-        permits=lambda item, _source, target: layout.fits(planned[id(item)], target),
+        permits=lambda item, _source, target: layout.fits(partition_by_item_id[id(item)], target),
         totals=layout.total.replicas if evens_totals else None,
         on_move=lambda number, source, target: layout.move(movable[number], source, target),
     )
@@ -68,8 +73,10 @@ def _spread_replicas(
 
 
 def _spread_leaders(layout: Layout, partitions: Sequence[PlannedPartition]) -> int:
+    """Spread the preferred leaders of one topic, and return the number of changes."""
     movable = [partition for partition in partitions if partition.replicas <= layout.brokers.keys()]
     items = [
+        # The item is the leadership, which may move to any planned replica at the cost 1.
         Item(p.replicas & {p.leader}, frozenset(p.place.replicas[:1]), frozenset(p.replicas), 1)
         for p in movable
     ]
@@ -91,6 +98,7 @@ def _swap_to_even_bytes(layout: Layout) -> bool:
     swap must reduce that gap by a fifth, or by as many bytes as it copies.
     """
     broker_bytes = layout.total.bytes
+    # `receivers` are the brokers that may receive replicas.
     if not layout.receivers:
         return False
     fullest = max(layout.receivers, key=lambda b: (broker_bytes[b], b))
@@ -114,19 +122,21 @@ def _swap_to_even_bytes(layout: Layout) -> bool:
 
     partners_by_size: dict[str | None, list[PlannedPartition]] = {}
     for partition in reversed(layout.partitions):
-        for group in swap_groups(partition, emptiest, fullest):
-            partners_by_size.setdefault(group, []).append(partition)
+        for pool in swap_groups(partition, emptiest, fullest):
+            partners_by_size.setdefault(pool, []).append(partition)
+    # The best swap so far: the gap that it leaves, the large partition and the small one.
     best: tuple[int, PlannedPartition, PlannedPartition] | None = None
     for large in layout.partitions:
         size = large.place.size_bytes
         if best is not None and gap - 2 * size >= best[0]:
             break
-        for group in swap_groups(large, fullest, emptiest):
-            others = partners_by_size.get(group, [])
+        for pool in swap_groups(large, fullest, emptiest):
+            partners = partners_by_size.get(pool, [])
+            # The ideal partner is smaller by half the gap, because that swap closes the gap.
             position = bisect_left(
-                others, size - gap // 2, key=lambda partition: partition.place.size_bytes
+                partners, size - gap // 2, key=lambda partition: partition.place.size_bytes
             )
-            for small in others[max(position - 1, 0) : position + 1]:
+            for small in partners[max(position - 1, 0) : position + 1]:
                 remaining_gap = abs(gap - 2 * (size - small.place.size_bytes))
                 is_worth_it = gap - remaining_gap >= min(gap / 5, size + small.place.size_bytes)
                 if is_worth_it and remaining_gap < (gap if best is None else best[0]):

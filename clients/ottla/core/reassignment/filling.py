@@ -5,6 +5,10 @@ planning therefore terminates, even if the sizes change between plans.
 
 planner.py calls these functions, which change a `Layout` (the planned placement) in place.
 `targets` are the new brokers.
+
+`layout.receivers` are the brokers that may receive replicas. `partition.topic` and `layout.total`
+are `Load` objects: they count the replicas, bytes and leaders of each broker, for one topic and for
+all topics.
 """
 
 from __future__ import annotations
@@ -18,6 +22,7 @@ TOLERANCE: Final = 0.1
 """A difference in bytes below this share of the mean is not worth a move."""
 
 _MovePredicate: TypeAlias = Callable[[PlannedPartition, int, int], bool]
+"""Decides whether a partition's replica should move from a source broker to a target broker."""
 
 
 def fill_replicas(layout: Layout, targets: Sequence[int]) -> None:
@@ -28,6 +33,7 @@ def fill_replicas(layout: Layout, targets: Sequence[int]) -> None:
     """
 
     def adds_rack(partition: PlannedPartition, source: int, target: int) -> bool:
+        # Negative crowding means that fewer replicas share a rack after the move.
         return layout.crowding(partition, source, target) < 0
 
     previous_counts = None
@@ -53,22 +59,25 @@ def even_topics(layout: Layout) -> None:
         return partition.topic.replicas[source] - partition.topic.replicas[target] >= 2
 
     for partitions in layout.topics.values():
-        load = _replica_count_key(layout, partitions[0].topic)
-        for target in sorted(layout.receivers, key=load):
-            _move_to_targets(layout, reversed(partitions), [target], load, evens_count)
+        load_key = _replica_count_key(layout, partitions[0].topic)
+        for target in sorted(layout.receivers, key=load_key):
+            _move_to_targets(layout, reversed(partitions), [target], load_key, evens_count)
 
 
 def fill_leaders(layout: Layout, targets: Sequence[int]) -> None:
     """Let `targets` lead their share of each topic, and then of all partitions."""
-    total = layout.total.leaders
+    total_leaders = layout.total.leaders
 
     def move_leaders(partitions: Iterable[PlannedPartition], load: Load) -> None:
+        """Move leaderships to the targets while a source leads at least two more partitions in
+        `load`.
+        """
         queues = _candidate_queues(
             partitions, targets, lambda partition: partition.replicas & {partition.leader}
         )
         while queues:
             source, target = pair = max(
-                queues, key=lambda p: (load.leaders[p[0]] - load.leaders[p[1]], total[p[0]])
+                queues, key=lambda p: (load.leaders[p[0]] - load.leaders[p[1]], total_leaders[p[0]])
             )
             if load.leaders[source] - load.leaders[target] < 2:
                 return
@@ -145,6 +154,7 @@ def _move_evens_bytes(
 
 
 def _replica_count_key(layout: Layout, load: Load) -> Callable[[int], tuple[int, ...]]:
+    """Return a sort key for brokers: replicas and bytes in `load`, then in the whole cluster."""
     total = layout.total
     return lambda b: (load.replicas[b], load.bytes[b], total.replicas[b], total.bytes[b])
 

@@ -91,6 +91,9 @@ class Layout:
     A replica that leaves a broker frees no space in the same plan. Moves run at the same time, and
     the old copy stays until the new one is in sync. As a result, there is also enough space if only
     some of the plan's moves are executed.
+
+    `brokers` are the brokers that may keep replicas, and `receivers` are those that may also
+    receive new ones.
     """
 
     def __init__(self, places: Sequence[PartitionPlace], brokers: Iterable[Broker]) -> None:
@@ -129,8 +132,8 @@ class Layout:
             return True
         if self.brokers[broker].is_drained or broker in partition.place.barred:
             return False
-        free = self._free_bytes_per_disk.get(broker)
-        return free is None or partition.place.size_bytes <= max(free)
+        disk_space = self._free_bytes_per_disk.get(broker)
+        return disk_space is None or partition.place.size_bytes <= max(disk_space)
 
     def replicas_in_rack(
         self, partition: PlannedPartition, broker: int, *, without: int | None = None
@@ -182,19 +185,21 @@ class Layout:
         partition.leader = broker
 
     def _update_totals(self, partition: PlannedPartition, broker: int, sign: int) -> None:
+        """Count an added (`sign` 1) or removed (`sign` -1) replica in the loads and the free space."""
         size = sign * partition.place.size_bytes
         for load in (partition.topic, self.total):
             load.replicas[broker] += sign
             load.bytes[broker] += size
         if broker not in partition.place.replicas and (
-            free := self._free_bytes_per_disk.get(broker)
+            disk_space := self._free_bytes_per_disk.get(broker)
         ):
             # Choose the fullest disk that fits, to keep space on the others for large replicas.
             if sign > 0:
                 partition.disks[broker] = min(
-                    range(len(free)), key=lambda n: (free[n] < size, free[n])
+                    range(len(disk_space)),
+                    key=lambda n: (disk_space[n] < size, disk_space[n]),
                 )
-            free[partition.disks[broker]] -= size
+            disk_space[partition.disks[broker]] -= size
 
 
 Planned = PlannedPartition  # its name in earlier releases

@@ -61,12 +61,12 @@ def parse_plan(text: str) -> Targets:
 
 
 def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+    json_object: dict[str, Any] = {}
     for key, value in pairs:
-        if key in found:
+        if key in json_object:
             raise ConfigError(f"an object of the plan has {reprlib.repr(key)} twice; remove one")
-        found[key] = value
-    return found
+        json_object[key] = value
+    return json_object
 
 
 def _parse_entry(number: int, entry: Any) -> tuple[tuple[str, int], tuple[int, ...]]:
@@ -76,14 +76,16 @@ def _parse_entry(number: int, entry: Any) -> tuple[tuple[str, int], tuple[int, .
     topic, index = entry.get("topic"), _parse_whole_number(entry.get("partition"))
     if not isinstance(topic, str) or index is None:
         raise ConfigError(f'{where} needs a "topic" and a "partition"')
-    listed = entry.get("replicas")
+    raw_replicas = entry.get("replicas")
     replicas = (
-        [_parse_whole_number(broker) for broker in listed] if isinstance(listed, list) else []
+        [_parse_whole_number(broker) for broker in raw_replicas]
+        if isinstance(raw_replicas, list)
+        else []
     )
-    ids = tuple(broker for broker in replicas if broker is not None)
-    if not ids or len(ids) < len(replicas):
+    valid_ids = tuple(broker for broker in replicas if broker is not None)
+    if not valid_ids or len(valid_ids) < len(replicas):
         raise ConfigError(f'{where} ({topic}-{index}) needs "replicas", a list of broker ids')
-    if len(set(ids)) != len(ids):
+    if len(set(valid_ids)) != len(valid_ids):
         raise ConfigError(f"{where} ({topic}-{index}) names a broker twice")
     directories = entry.get("log_dirs", [])
     if not isinstance(directories, list) or not all(map(_is_any_log_dir, directories)):
@@ -91,7 +93,7 @@ def _parse_entry(number: int, entry: Any) -> tuple[tuple[str, int], tuple[int, .
             f'{where} ({topic}-{index}) names log directories; remove "log_dirs" or write "any". '
             "To move replicas between the directories of a broker, use kafka-reassign-partitions"
         )
-    return (topic, index), ids
+    return (topic, index), valid_ids
 
 
 def _parse_whole_number(value: object) -> int | None:

@@ -83,8 +83,8 @@ class Wishes:
     partial: bool = False
     """Whether a replica stays where it is if no broker can receive it. Otherwise the plan fails."""
     may_keep_racks: bool = False
-    """Whether a replica that must leave its broker may settle for a rack spread that is no better
-    than before. This applies if the racks that would improve the spread lack the space.
+    """Whether a replica that must leave its broker may go to a rack that leaves the spread over
+    racks as it is. This applies if the racks that would improve the spread lack the space.
     """
     topics_only: bool = False
     """Whether the plan only evens out the replica counts within each topic.
@@ -104,24 +104,26 @@ def plan(
     layout = Layout(partitions, brokers)
     for partition in layout.partitions:
         _place_replicas(layout, partition, wishes)
-    is_limited = wishes.keep or wishes.topics_only or bool(wishes.fill)
+    is_limited_plan = wishes.keep or wishes.topics_only or bool(wishes.fill)
     targets = sorted(wishes.fill.intersection(layout.receivers))
-    if not is_limited:
+    if not is_limited_plan:
         balance_replicas(layout, level_bytes=wishes.level_bytes)
     elif wishes.topics_only:
         even_topics(layout)
     elif targets and not wishes.keep:
         fill_replicas(layout, targets)
     _replace_leaders(layout)
-    if not is_limited:
+    if not is_limited_plan:
         balance_leaders(layout)
     elif targets:
         fill_leaders(layout, targets)
-    after = {partition.place: _ordered_replicas(partition) for partition in layout.partitions}
+    planned_replicas = {
+        partition.place: _ordered_replicas(partition) for partition in layout.partitions
+    }
     return [
-        Change(place.topic, place.index, place.replicas, after[place], place.size_bytes)
+        Change(place.topic, place.index, place.replicas, planned_replicas[place], place.size_bytes)
         for place in partitions
-        if after.get(place, place.replicas) != place.replicas
+        if planned_replicas.get(place, place.replicas) != place.replicas
     ]
 
 
@@ -149,12 +151,14 @@ def _place_replicas(layout: Layout, partition: PlannedPartition, wishes: Wishes)
         layout.remove(partition, broker)
 
     def load(broker: int) -> tuple[int, ...]:
+        """Return a sort key by which the least loaded broker comes first."""
         stored_bytes = total.bytes[broker] if place.size_bytes else 0
         return partition.topic.replicas[broker], stored_bytes, total.replicas[broker], broker
 
     def removal_priority(broker: int) -> tuple[int, ...]:
-        known = layout.brokers[broker]
-        is_unwanted = known.is_absent or known.is_drained
+        """Return a sort key for the partition's replicas. The highest is removed first."""
+        description = layout.brokers[broker]
+        is_unwanted = description.is_absent or description.is_drained
         is_behind = broker in place.out_of_sync
         unfitness = (is_behind, is_unwanted, is_behind and broker not in place.eligible)
         return (
@@ -224,7 +228,7 @@ def _replace_leaders(layout: Layout) -> None:
     A partition that moves anyway also changes its leader if that spreads the leaders of its topic
     more evenly.
     """
-    total = layout.total.leaders
+    total_leaders = layout.total.leaders
     moved = [
         partition
         for partition in layout.partitions
@@ -235,14 +239,19 @@ def _replace_leaders(layout: Layout) -> None:
         layout.set_leader(partition, None)
     for partition in (*leaderless, *moved):
         topic_leaders = partition.topic.leaders
-        *_, best = min(
-            (b not in layout.brokers, topic_leaders[b], total[b], b) for b in partition.replicas
+        *_, least_loaded = min(
+            (b not in layout.brokers, topic_leaders[b], total_leaders[b], b)
+            for b in partition.replicas
         )
-        if partition.leader is None or topic_leaders[partition.leader] - topic_leaders[best] >= 2:
-            layout.set_leader(partition, best)
+        if (
+            partition.leader is None
+            or topic_leaders[partition.leader] - topic_leaders[least_loaded] >= 2
+        ):
+            layout.set_leader(partition, least_loaded)
 
 
 def _ordered_replicas(partition: PlannedPartition) -> tuple[int, ...]:
+    """Return the planned replicas: the preferred leader, the other staying ones, the added ones."""
     staying = [broker for broker in partition.place.replicas if broker in partition.replicas]
     added = sorted(partition.replicas.difference(staying))
     return tuple(sorted((*staying, *added), key=lambda broker: broker != partition.leader))

@@ -64,7 +64,7 @@ class Measure:
     def note(self, sizes: Sizes, responded: Collection[int], *, is_open: bool) -> None:
         """Record an observation.
 
-        `is_open` is whether the copy was in progress shortly before `sizes` were requested. For
+        `is_open` states whether the copy was in progress shortly before `sizes` were requested. For
         brokers that are not in `responded`, `sizes` has the previous values.
         """
         if self.is_measured:

@@ -104,10 +104,13 @@ class SpreadOptimizer:
             for broker in item.copies:
                 self.load[broker] += 1
         copies = sum(self.load.values())
+        # The copies that each broker has from other searches.
         self._external_load = {
             b: 0 if totals is None else totals[b] - n for b, n in self.load.items()
         }
         total_copies = copies + sum(self._external_load.values())
+        # The four sums become one cost. Each weight is so large that its sum outranks all later
+        # sums in the module's list.
         self._total_weight = 2 * sum(item.cost * len(item.allowed) for item in items) + 1
         self._load_weight = self._total_weight * (2 * (total_copies + 1) ** 2 + 1)
         self._crowding_weight = self._load_weight * (2 * (copies + 1) ** 2 + 2)
@@ -144,6 +147,7 @@ class SpreadOptimizer:
         target = min(self._brokers, key=lambda broker: (self.load[broker], broker))
         if self.load[source] - self.load[target] < 2:
             return False
+        # The cost of the cheapest move so far, and the position of its item.
         best: tuple[int, int] | None = None
         for number, item in enumerate(self.items):
             if source not in item.copies or target not in item.allowed - item.copies:
@@ -181,17 +185,21 @@ class SpreadOptimizer:
         return self._crowding_weight * self.crowding(item, source, target) + moved * item.cost
 
     def _cheapest_moves(self) -> dict[tuple[int, int], tuple[int, _Move | None]]:
-        """Return the cheapest move from each broker to each other one."""
+        """Return the cheapest move from each broker to each other one.
+
+        The keys are (source, target), and the values are (cost, move). An edge to or from
+        `_VIRTUAL_NODE` has no move: its cost is that of one copy more or fewer on the broker.
+        """
         edges: dict[tuple[int, int], tuple[int, _Move | None]] = {}
         for number, item in enumerate(self.items):
-            free = sorted(item.allowed - item.copies)
+            possible_targets = sorted(item.allowed - item.copies)
             for source in item.copies:
-                for target in free:
+                for target in possible_targets:
                     if self._permits is not None and not self._permits(item, source, target):
                         continue
                     weight = self._move_cost(item, source, target)
-                    known = edges.get((source, target))
-                    if known is None or weight < known[0]:
+                    cheapest_edge = edges.get((source, target))
+                    if cheapest_edge is None or weight < cheapest_edge[0]:
                         edges[source, target] = (weight, _Move(number, source, target))
         for broker in self._brokers:
             edges[broker, _VIRTUAL_NODE] = (self._load_cost_increase(broker, 1), None)
@@ -205,27 +213,30 @@ class SpreadOptimizer:
         nodes = (*self._brokers, _VIRTUAL_NODE)
         distance = dict.fromkeys(nodes, 0)
         reached_by: dict[int, int] = {}
-        last: int | None = None
+        last_improved: int | None = None
         for _ in nodes:
-            last = None
+            last_improved = None
             for (source, target), (weight, _move) in edges.items():
                 if distance[source] + weight < distance[target]:
                     distance[target] = distance[source] + weight
                     reached_by[target] = source
-                    last = target
-            if last is None:
+                    last_improved = target
+            if last_improved is None:
                 return None
-        assert last is not None
+        # A distance still fell in the last round, so a negative cycle exists. Following the
+        # predecessors once per node leads into that cycle.
+        assert last_improved is not None
         for _ in nodes:
-            last = reached_by[last]
-        cycle = [last]
-        while (before := reached_by[cycle[-1]]) != last:
-            cycle.append(before)
-        cycle.append(last)
+            last_improved = reached_by[last_improved]
+        cycle = [last_improved]
+        while (predecessor := reached_by[cycle[-1]]) != last_improved:
+            cycle.append(predecessor)
+        cycle.append(last_improved)
         cycle.reverse()
+        # Let the cycle start and end at the virtual node, so that the moves form one series.
         if _VIRTUAL_NODE in cycle:
-            at = cycle.index(_VIRTUAL_NODE)
-            cycle = [*cycle[at:-1], *cycle[: at + 1]]
+            virtual_position = cycle.index(_VIRTUAL_NODE)
+            cycle = [*cycle[virtual_position:-1], *cycle[: virtual_position + 1]]
         moves = [edges[pair][1] for pair in itertools.pairwise(cycle)]
         return self._improving_part_of_rotation([move for move in moves if move is not None])
 
@@ -241,35 +252,35 @@ class SpreadOptimizer:
             return None
         if self._total_cost_change(moves) < 0:
             return moves
-        first: dict[int, int] = {}
+        first_move_of_item: dict[int, int] = {}
         for j, later in enumerate(moves):
-            i = first.setdefault(later.item, j)
+            i = first_move_of_item.setdefault(later.item, j)
             if i == j:
                 continue
             earlier = moves[i]
             across = _Move(later.item, earlier.source, later.target)
             back = _Move(later.item, later.source, earlier.target)
             for part in ([*moves[:i], across, *moves[j + 1 :]], [back, *moves[i + 1 : j]]):
-                found = self._improving_part_of_rotation(
+                improvement = self._improving_part_of_rotation(
                     [move for move in part if move.source != move.target]
                 )
-                if found is not None:
-                    return found
+                if improvement is not None:
+                    return improvement
             return None
         return None
 
     def _total_cost_change(self, moves: Sequence[_Move]) -> int:
         """Return how much the moves together increase the total cost."""
-        after: dict[int, set[int]] = {}
+        copies_after: dict[int, set[int]] = {}
         load_changes: dict[int, int] = {}
         for move in moves:
-            copies = after.setdefault(move.item, set(self.items[move.item].copies))
+            copies = copies_after.setdefault(move.item, set(self.items[move.item].copies))
             copies.remove(move.source)
             copies.add(move.target)
             load_changes[move.source] = load_changes.get(move.source, 0) - 1
             load_changes[move.target] = load_changes.get(move.target, 0) + 1
         change = 0
-        for number, copies in after.items():
+        for number, copies in copies_after.items():
             item = self.items[number]
             change += self._item_cost(item, copies) - self._item_cost(item, item.copies)
         return change + sum(

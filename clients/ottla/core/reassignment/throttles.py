@@ -89,7 +89,7 @@ def entries_of(
     """Return the entries for these partitions in the topics' lists. They show that the reassignment
     of the partitions is throttled. ``*`` does not show this, since it names no partition.
     """
-    found = []
+    matching_entries = []
     for topic, by_name in lists.items():
         for name in LISTS:
             entries = tuple(
@@ -98,5 +98,5 @@ def entries_of(
                 if entry != _ALL_REPLICAS and (topic, int(entry.partition(":")[0])) in partitions
             )
             if entries:
-                found.append(ListEntries(topic, name, entries))
-    return found
+                matching_entries.append(ListEntries(topic, name, entries))
+    return matching_entries

@@ -27,6 +27,7 @@ from ottla.core.security.scram import ScramMechanism
 
 USERS: Final = "/users/"
 JOIN: Final = "ottla.user.join"
+"""The setting that adds a user to a user group. `LEAVE` removes the user from one."""
 LEAVE: Final = "ottla.user.leave"
 CUT_OFF: Final = "ottla.user.cut.off"
 CURRENT_PASSWORD: Final = "ottla.user.current.password"
@@ -49,10 +50,10 @@ class CutOffEffect:
         no effect.
         """
         try:
-            found = json.loads(text).get("effect")
-            if found is None:
+            fields = json.loads(text).get("effect")
+            if fields is None:
                 return None
-            return cls(found["connections"], found["sessions"], tuple(found["similar_users"]))
+            return cls(fields["connections"], fields["sessions"], tuple(fields["similar_users"]))
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise DecodeError("the broker's description of a cut-off is invalid") from error
 
@@ -86,13 +87,13 @@ class Account:
     @classmethod
     def decode(cls, name: str, text: str) -> Account:
         try:
-            found = json.loads(text)
+            fields = json.loads(text)
             return cls(
                 name,
-                tuple(found["groups"]),
-                found["is_cut_off"],
-                found["cut_off_timestamp_ms"],
-                {ScramMechanism(int(key)): count for key, count in found["iterations"].items()},
+                tuple(fields["groups"]),
+                fields["is_cut_off"],
+                fields["cut_off_timestamp_ms"],
+                {ScramMechanism(int(key)): count for key, count in fields["iterations"].items()},
             )
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise DecodeError(f"the broker's description of user '{name}' is invalid") from error
