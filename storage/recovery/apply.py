@@ -90,7 +90,8 @@ def recover_log(
         checkpoints.is_unclean(key) or has_unclean_marker(file_names)
     ):
         stop = StopState.UNCLEAN
-    is_sealed = directory.can_detect_short_logs and directory.has_manifests
+    # The time of the last clean stop is used only if the directory can tell where its logs ended.
+    can_use_stop_time = directory.can_detect_short_logs and directory.has_manifests
     circumstances = RecoveryContext(
         key.topic_id,
         key.partition,
@@ -103,7 +104,7 @@ def recover_log(
         is_replicated=is_replicated,
         compacts=config.compacts,
         clean_stop_timestamp_ms=checkpoints.stop_timestamp_ms(key.directory_id)
-        if is_sealed
+        if can_use_stop_time
         else None,
     )
     survey = take_survey(vfs, folder, circumstances, found=file_names, file=file, markers=markers)
@@ -117,6 +118,7 @@ def recover_log(
 
     if stop is not StopState.CLEAN:
         _sync_newest_manifest(survey, file)
+    # This writer keeps the bytes that recovery removes from the log, in separate files.
     keeper = CutFileWriter(vfs, folder, clock.timestamp_ms(), file_names)
     bases = _apply_verdicts(vfs, folder, survey, judgement, keeper)
     snapshots = ProducerSnapshots(checkpoints, key)
@@ -166,8 +168,8 @@ def _sync_newest_manifest(survey: FolderSurvey, file: ManifestFile) -> None:
     The log is about to act on that manifest and to copy it. If a power cut then undid the write,
     the next start would mistake the older manifest for a restored file.
     """
-    copied = survey.copy.generation if survey.copy else 0
-    if survey.source is ManifestSource.MANIFEST and survey.record.generation > copied:
+    copy_generation = survey.copy.generation if survey.copy else 0
+    if survey.source is ManifestSource.MANIFEST and survey.record.generation > copy_generation:
         try:
             file.sync()
         except OSError as error:
@@ -209,6 +211,9 @@ def _apply_verdicts(
 def _apply_finding(
     vfs: Vfs, folder: str, finding: Finding, keeper: CutFileWriter, bases: set[int]
 ) -> None:
+    """Remove, set aside or create the file of one verdict, and update the base offsets
+    in `bases`.
+    """
     verdict, base_offset = finding.verdict, finding.base_offset
     path = _path(folder, base_offset, names.LOG_SUFFIX)
     if verdict is Verdict.DELETED:
@@ -229,8 +234,11 @@ def _apply_finding(
 
 
 def _is_obsolete_file(name: str, bases: set[int], survey: FolderSurvey) -> bool:
+    """Whether a file is an outdated marker, a temporary file, or derived from a segment that is
+    gone.
+    """
     if is_marker(name) and survey.source is not ManifestSource.MARKERS:
-        return True  # a crash has interrupted the import
+        return True  # a crash interrupted the switch to a manifest
     if is_transient(name):
         checkpoint = survey.circumstances.checkpoint
         return is_obsolete(name, survey.record, checkpoint.log_start_offset if checkpoint else None)

@@ -43,7 +43,7 @@ class EpochCollector:
         self._latest_epoch = -1 if newest is None else newest
         self._first_read: BatchHeader | None = None
         self._last_read: BatchHeader | None = None
-        """The intact batches that this start has read first and last."""
+        """The first and the last intact batch that this recovery has read."""
 
     def note_walked_tail(self, walked: WalkedTail) -> None:
         """Note batches below the recovery point, whose epochs the checkpoint has."""
@@ -61,6 +61,9 @@ class EpochCollector:
             self.unconfirmed.clear()
 
     def note_start(self, leader_epoch: int, offset: int) -> None:
+        """Note that `leader_epoch` begins at `offset`, if it is new and not below the recovery
+        point.
+        """
         if leader_epoch > self._latest_epoch and offset >= self.recovery_point:
             self._latest_epoch = leader_epoch
             self.unconfirmed.append((leader_epoch, offset))
@@ -123,6 +126,7 @@ class EpochCollector:
         return (-1 if cached_epoch is None else cached_epoch) == header.leader_epoch
 
     def _rebuild(self, segments: Sequence[Segment]) -> None:
+        """Derive all leader epochs from the batch headers of the whole log."""
         folder = os.path.dirname(segments[0].path)
         logger.warning("rebuilding the leader epochs of %s from the log", folder)
         self.cache, self._latest_epoch = LeaderEpochCache(), -1

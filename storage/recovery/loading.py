@@ -43,6 +43,7 @@ from storage.vfs import OpenMode, Vfs
 logger = logging.getLogger(__name__)
 
 _OPEN_SEGMENTS_MAX = 4
+"""The most segments whose files stay open while a log is loaded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,17 +108,24 @@ class SegmentLoader:
         if not bases:
             return self._create_empty_log()
         manifest, checkpoint = self._judgement.manifest, self._survey.circumstances.checkpoint
-        first = bases[0]
-        provisional = [] if manifest.replay_offset is None else [manifest.replay_offset]
+        first_offset = bases[0]
+        # The offsets from which the producer state may be incomplete, and must be replayed.
+        replay_offsets = [] if manifest.replay_offset is None else [manifest.replay_offset]
         # If the first segments were removed, only the snapshot knows their producers.
-        uses_snapshot = not provisional or not self._size_of(first)
+        uses_snapshot = not replay_offsets or not self._size_of(first_offset)
         # Ignore producer snapshots above the saved recovery point, because they may describe
         # records that the log has lost. This includes the snapshot at the start of a log that was
         # reset, if that start lies above the saved recovery point.
-        trusted = checkpoint.recovery_point if checkpoint else -1
-        snapshot = snapshots.latest(first, trusted) if uses_snapshot else (NEVER, ProducerState())
+        saved_recovery_point = checkpoint.recovery_point if checkpoint else -1
+        snapshot = (
+            snapshots.latest(first_offset, saved_recovery_point)
+            if uses_snapshot
+            else (NEVER, ProducerState())
+        )
         replayer = Replayer(*snapshot, self._clock.timestamp_ms())
-        epochs = EpochCollector(checkpoint.epochs if checkpoint else (), max(first, trusted))
+        epochs = EpochCollector(
+            checkpoint.epochs if checkpoint else (), max(first_offset, saved_recovery_point)
+        )
         scan = TailScan(
             self._vfs, self._clock, self._survey, self._judgement, self._keeper, epochs, replayer
         )
@@ -125,14 +133,16 @@ class SegmentLoader:
         log_end_offset = segments[-1].next_offset
         if log_end_offset < scan.synced_offset:
             raise EndMissing(self._folder, f"ends at offset {log_end_offset}", scan.synced_offset)
-        log_start_offset = min(max(manifest.start_offset, first), log_end_offset)
+        log_start_offset = min(max(manifest.start_offset, first_offset), log_end_offset)
         suspects = epochs.check(segments, log_start_offset)
         self._expected.epochs = epochs.cache
         epochs.cache.forget_below(log_start_offset)
         for segment in segments[:-1]:
             segment.drop_files()  # each has three files, and a broker has thousands
         # The aborted transactions of a missing segment are lost with it.
-        provisional += (d.base_offset for segment in segments for d in segment.damage if not d.size)
+        replay_offsets += (
+            d.base_offset for segment in segments for d in segment.damage if not d.size
+        )
         return LoadedLog(
             segments,
             log_start_offset,
@@ -140,15 +150,15 @@ class SegmentLoader:
             replayer.producers,
             # Do not raise the recovery point to the first segment's base offset. The deletion of
             # earlier segments may not be synced, so a power cut could bring them back damaged.
-            recovery_point=max(trusted, 0),
+            recovery_point=max(saved_recovery_point, 0),
             index_point=checkpoint.index_point if checkpoint else 0,
             scanned_bytes=scan.scanned_bytes,
             is_shortened=scan.is_shortened,
             gap_offset=scan.gap_offset if self._expected.config.compacts else 0,
             unreplayed=replayer.unreplayed,
-            replay_offset=min(*provisional, epochs.recovery_point) if provisional else None,
+            replay_offset=min(*replay_offsets, epochs.recovery_point) if replay_offsets else None,
             has_snapshot_producers=uses_snapshot
-            and {*provisional} == {first}
+            and {*replay_offsets} == {first_offset}
             and not replayer.unreplayed,
             suspects=[*manifest.damaged_offsets, *suspects],
             unconfirmed_epochs=epochs.unconfirmed,
@@ -165,6 +175,7 @@ class SegmentLoader:
     def _load_segments(
         self, bases: Sequence[int], scan: TailScan, rewrites_tail: bool
     ) -> list[Segment]:
+        """Load the segments in order, up to the first one that ends below the next base offset."""
         segments: list[Segment] = []
         recovery_point = scan.epochs.recovery_point
         for number, base_offset in enumerate(bases):
@@ -204,6 +215,7 @@ class SegmentLoader:
         return segment
 
     def _note_open(self, segment: Segment) -> None:
+        """Note that a segment's file was opened, and close the oldest if too many are open."""
         self._open_segments.append(segment)
         if len(self._open_segments) > _OPEN_SEGMENTS_MAX:
             self._open_segments.pop(0).sync_and_close()

@@ -35,11 +35,11 @@ def is_torn(batches: BatchWalker, position: int, offset: int) -> bool:
     header = batches.unchecked_header_at(position)
     if header is None:
         return True
-    left = batches.size - position
+    bytes_left = batches.size - position
     return (
         header.magic == MAGIC
         and header.base_offset >= offset
-        and header.size > left
+        and header.size > bytes_left
         and batches.size_at(position) is None
         and batches.crc_of(position + ATTRIBUTES_POSITION, batches.size) != header.crc
     )
@@ -65,15 +65,21 @@ def _offset_count(batches: BatchWalker, position: int, size: int, header: BatchH
     The header states that number twice: as the last offset delta and as the record count. If the
     two values differ, the value with which the batch's CRC matches is returned.
     """
-    stated, records = header.last_offset_delta + 1, header.record_count
-    if stated == records:
-        return stated
+    count_by_delta, count_by_records = header.last_offset_delta + 1, header.record_count
+    if count_by_delta == count_by_records:
+        return count_by_delta
     fields = [*HEADER.unpack(batches.read(position, HEADER_SIZE))]
-    for count, record_count in ((stated, records), (stated, stated), (records, records)):
+    for count, record_count in (
+        (count_by_delta, count_by_records),
+        (count_by_delta, count_by_delta),
+        (count_by_records, count_by_records),
+    ):
         if 0 < count <= RELATIVE_OFFSET_MAX:
+            # These header fields are the last offset delta and the record count.
             fields[6], fields[-1] = count - 1, record_count
             crc = crc32c(HEADER.pack(*fields)[ATTRIBUTES_POSITION:])
             crc = batches.crc_of(position + HEADER_SIZE, position + size, crc)
+            # A placeholder, which reserves damaged offsets, has a deliberately masked CRC.
             if header.crc in (crc, crc ^ PLACEHOLDER_CRC_MASK):
                 return count
     return 0

@@ -44,6 +44,7 @@ class RecoveryContext:
     cached: bytes | None = None
     """The copy of the manifest in the checkpoints."""
     checkpoints_lost: bool = False
+    """Whether the checkpoints are lost, so that the log's recovery point is unknown."""
     expects_manifest: bool = False
     """Whether the log directory uses manifests."""
     expects_blocks: bool = False
@@ -97,9 +98,11 @@ class FolderSurvey:
     offsets and the trust level.
     """
     names: Sequence[str]
+    """The names of all files in the folder."""
     files: Mapping[int, SegmentFile]
     """The segment files by base offset, ascending, as they are once a pending swap is complete."""
     completes_swap: bool
+    """Whether the manifest has a pending swap that recovery must complete."""
     transaction_sums: Mapping[int, TransactionIndexChecksum]
     """The checksums of the transaction indexes, by base offset."""
 
@@ -199,6 +202,7 @@ def _apply_pending_swap_to_paths(
 
 
 def _segment_file(vfs: Vfs, path: str, content: SegmentContent | None) -> SegmentFile:
+    """Compare a file's first and last batch with the `content` that the manifest records."""
     with contextlib.closing(vfs.open(path, OpenMode.READ)) as file:
         size = file.size()
         if content is None or not content.size:
@@ -212,6 +216,7 @@ def _segment_file(vfs: Vfs, path: str, content: SegmentContent | None) -> Segmen
 
 
 def _unlisted_file(vfs: Vfs, path: str) -> SegmentFile:
+    """Read the size and the times of a segment file that the manifest does not list."""
     with contextlib.closing(vfs.open(path, OpenMode.READ)) as file:
         size = file.size()
         header = BatchWalker(file, size, 0, None, window_bytes=HEADER_SIZE).unchecked_header_at(0)

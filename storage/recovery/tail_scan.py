@@ -9,6 +9,10 @@ are kept in a separate file (cut_files.py).
 
 If another program wrote the log, a segment may end before the next one begins. Kafka's compaction
 leaves such gaps. An empty batch closes the gap.
+
+The `replayer` rebuilds the producer state from the scanned batches. The `keeper` saves the bytes
+that are cut off. The `survey` lists the folder's files, and the `judgement` says which belong to
+the log.
 """
 
 from __future__ import annotations
@@ -82,7 +86,7 @@ class TailScan:
         self._keeper = keeper
         self._next_report_ms = clock.now_ms() + _REPORT_INTERVAL_MS
         self._last_epoch = -1  # the leader epoch of the last batch that was read
-        self._gap_end = 0  # of the last gap that the scan has accepted
+        self._gap_end = 0  # the end offset of the last gap that the scan has accepted
 
     @property
     def gap_offset(self) -> int:
@@ -140,20 +144,23 @@ class TailScan:
     def _walk(
         self, segment: Segment, batches: BatchWalker, later: Sequence[int]
     ) -> tuple[int, Verdict]:
-        """Note batches until the log or the file ends.
+        """Add the file's batches to `segment` until the log or the file ends.
 
-        Returns the bytes below the recovery point, and the verdict on the bytes that are left.
+        Returns the number of bytes below the recovery point, and the verdict on the bytes that are
+        left.
         """
         interval = segment.expected.config.index_interval_bytes
         recovery_point, synced_bytes = self.epochs.recovery_point, segment.size
         entry = self._manifest.entry_at(segment.base_offset)
-        recorded = entry.content if entry else None
+        recorded_content = entry.content if entry else None
         walk = batches.walk(
             segment.size, segment.next_offset, resolves=True, leader_epoch=self._last_epoch
         )
         for position, item in walk:
-            if recorded is not None and position == recorded.size:
-                segment.checksums.expect(recorded, segment.next_offset)  # for the bytes so far
+            if recorded_content is not None and position == recorded_content.size:
+                segment.checksums.expect(
+                    recorded_content, segment.next_offset
+                )  # for the bytes so far
             if not isinstance(item, Damage) and item.base_offset > segment.next_offset:
                 item = self._check_batch_after_gap(segment, batches, item)
             elif isinstance(item, Damage) and self._ends_at_wrong_offset(batches, item):
@@ -199,8 +206,10 @@ class TailScan:
         offset in one bit, and compaction cannot explain the gap.
         """
         offset, position = segment.next_offset, segment.size
-        after = batches.unchecked_header_at(position + header.size)
-        is_last = batches.end_offset is None and (after is None or after.magic != header.magic)
+        next_header = batches.unchecked_header_at(position + header.size)
+        is_last = batches.end_offset is None and (
+            next_header is None or next_header.magic != header.magic
+        )
         # A batch ended exactly at the synced offset, so no gap or batch can span that offset.
         is_impossible = offset < self.synced_offset < header.next_offset
         is_one_bit = (header.base_offset ^ offset).bit_count() == 1
@@ -219,9 +228,9 @@ class TailScan:
             return True
         # The manifest records where the last gap ends. If the scan has already accepted a later
         # gap, the log's writer did not record gaps, so this gap is plausible too.
-        recorded = self._manifest.gap_offset
+        recorded_gap_end = self._manifest.gap_offset
         is_confirmed = last.next_offset == self.synced_offset
-        return is_confirmed or offset < recorded or self._gap_end > recorded
+        return is_confirmed or offset < recorded_gap_end or self._gap_end > recorded_gap_end
 
     def _ends_at_wrong_offset(self, batches: BatchWalker, damage: Damage) -> bool:
         """Whether damaged batches are followed by a last batch whose offset has one wrong bit."""
@@ -242,9 +251,13 @@ class TailScan:
     def _handle_bad_batches(
         self, segment: Segment, batches: BatchWalker, damage: Damage, later: Sequence[int]
     ) -> Verdict:
-        """Note the part of `damage` that stays. The log ends here unless this returns DAMAGED."""
+        """Judge bytes that fail their checks, and record the part that stays as a damaged range.
+
+        The log ends here unless this returns DAMAGED.
+        """
         circumstances = self._survey.circumstances
         if later and not damage.size and is_from_another_program(self._survey):
+            # Close the gap before the next segment. The result DAMAGED only lets the scan continue.
             filler = empty_batch(damage.base_offset, later[0] - 1, self._last_epoch)
             segment.append(filler)
             interval = segment.expected.config.index_interval_bytes
@@ -280,11 +293,11 @@ class TailScan:
     def _record_damaged_range(self, segment: Segment, batches: BatchWalker, damage: Damage) -> None:
         # If a leader epoch began in the range, followers must not be told to truncate it.
         header, end = batches.unchecked_header_at(damage.position), damage.position + damage.size
-        after = batches.unchecked_header_at(end) or batches.following
+        next_header = batches.unchecked_header_at(end) or batches.following
         if (
             header
             and (header.base_offset == damage.base_offset or batches.size_at(damage.position))
-            and (after is None or header.leader_epoch <= after.leader_epoch)
+            and (next_header is None or header.leader_epoch <= next_header.leader_epoch)
         ):
             self.epochs.note_start(header.leader_epoch, damage.base_offset)
         segment.note_damage(damage)
@@ -310,7 +323,8 @@ class TailScan:
 
 
 def cut_off(segment: Segment, size: int, keeper: CutFileWriter, suffix: str) -> None:
-    """Shorten a file of `size` bytes to that of its segment, and keep the rest.
+    """Truncate the segment's file from `size` to `segment.size` bytes. The removed bytes are saved
+    in a file with `suffix`.
 
     On a full disk this fails, unless the rest is one unfinished write.
     """

@@ -53,11 +53,11 @@ class Verdict(Enum):
     FOREIGN = "foreign"
     """The file is another log's, or an older copy. It is set aside, and its offsets are missing."""
     DELETED = "deleted"
-    """The file's removal is recorded, and is completed."""
+    """The file's removal is recorded in the manifest. Recovery completes the removal."""
     LEFTOVER = "leftover"
     """The file does not belong to the log. It is set aside."""
     UNPROVEN = "unproven"
-    """No record shows which data should exist here.
+    """Nothing that was recorded shows which data should exist here.
 
     The log must be compared with another replica.
     """
@@ -96,6 +96,7 @@ class Judgement:
 
 
 def judge(survey: FolderSurvey) -> Judgement:
+    """Return the verdicts on all files of a log, and the manifest with which the log continues."""
     stale = _stale_files_after_end(survey)
     if not stale:
         return _judge_files(survey)
@@ -107,6 +108,7 @@ def judge(survey: FolderSurvey) -> Judgement:
 
 
 def _judge_files(survey: FolderSurvey) -> Judgement:
+    """Judge the surveyed files, after the stale files beyond the log's end are left out."""
     circumstances = survey.circumstances
     manifest = _without_deleted_segments(survey, _with_recorded_start(survey))
     findings = [*_judge_listed_segments(survey, manifest), *_judge_unlisted_files(survey, manifest)]
@@ -117,9 +119,9 @@ def _judge_files(survey: FolderSurvey) -> Judgement:
         first = min(survey.files)
         findings.append(Finding(Verdict.UNPROVEN, first, None, "the manifest is lost"))
         trust = LogTrust.UNPROVEN
-    elif not manifest.segments and (gap := [*_judge_missing_start(survey, manifest)]):
-        findings += gap
-        trust = max(trust, _trust_with_missing_start(survey, gap))
+    elif not manifest.segments and (start_findings := [*_judge_missing_start(survey, manifest)]):
+        findings += start_findings
+        trust = max(trust, _trust_with_missing_start(survey, start_findings))
     if circumstances.compacts and (may_be_outdated or is_lost):
         manifest = manifest.changed(deletions=None)
     recovery_point = circumstances.checkpoint.recovery_point if circumstances.checkpoint else 0
@@ -138,25 +140,25 @@ def _stale_files_after_end(survey: FolderSurvey) -> list[int]:
     clean-stop file, the checkpoints and the manifest of an earlier stop together. The later files
     would then contain acknowledged records. So a file must also be older than the recorded stop.
     """
-    sealed_ms = survey.circumstances.clean_stop_timestamp_ms
-    if sealed_ms is None or (last := _confirmed_last_segment(survey)) is None:
+    stop_timestamp_ms = survey.circumstances.clean_stop_timestamp_ms
+    if stop_timestamp_ms is None or (last := _confirmed_last_segment(survey)) is None:
         return []
-    later = {
+    later_files = {
         base: file
         for base, file in survey.files.items()
         if base > last.base_offset and base >= last.end_offset
     }
 
     def is_older(timestamp_ms: int | None) -> bool:
-        return timestamp_ms is not None and 0 <= timestamp_ms < sealed_ms
+        return timestamp_ms is not None and 0 <= timestamp_ms < stop_timestamp_ms
 
     # Copying a folder may reset the modification times, so record timestamps are used too. Clients
     # can choose any timestamp, so the timestamps are trusted only if no file begins exactly at the
     # log's end.
-    has_gap = last.end_offset not in later
-    if has_gap and all(is_older(file.first_timestamp_ms) for file in later.values()):
-        return [*later]
-    return [base for base, file in later.items() if is_older(file.modified_ms)]
+    has_gap = last.end_offset not in later_files
+    if has_gap and all(is_older(file.first_timestamp_ms) for file in later_files.values()):
+        return [*later_files]
+    return [base for base, file in later_files.items() if is_older(file.modified_ms)]
 
 
 def _confirmed_last_segment(survey: FolderSurvey) -> SegmentEntry | None:
@@ -169,7 +171,7 @@ def _confirmed_last_segment(survey: FolderSurvey) -> SegmentEntry | None:
         return None
     last = segments[-1] if segments else empty_entry(0)  # a log without records has no manifest
     file = survey.files.get(last.base_offset)
-    is_sealed = (
+    is_end_confirmed = (
         checkpoint is not None
         and checkpoint.recovery_point == last.end_offset
         and last.content is not None
@@ -177,7 +179,7 @@ def _confirmed_last_segment(survey: FolderSurvey) -> SegmentEntry | None:
         and (file.size, file.first, file.last)
         == (last.content.size, BatchMatch.SAME, BatchMatch.SAME)
     )
-    return last if is_sealed else None
+    return last if is_end_confirmed else None
 
 
 # The start
@@ -195,11 +197,11 @@ def _with_recorded_start(survey: FolderSurvey) -> Manifest:
     copy = copy if copy is not None and copy.start_offset == start else None
     deleted_below = copy.deleted_below if copy else start
     if survey.source is not ManifestSource.MARKERS:
-        is_void = (copy.resets if copy else 0) < record.resets
-        return record if is_void else record.started_at(start, deleted_below)
-    removed = min(record.start_offset, min(survey.files, default=0))
-    if removed > start:
-        return record.changed(start_offset=removed, deleted_below=removed)
+        is_copy_outdated = (copy.resets if copy else 0) < record.resets
+        return record if is_copy_outdated else record.started_at(start, deleted_below)
+    removed_below = min(record.start_offset, min(survey.files, default=0))
+    if removed_below > start:
+        return record.changed(start_offset=removed_below, deleted_below=removed_below)
     trust = copy.trust if copy else LogTrust.SOUND
     return record.changed(start_offset=start, deleted_below=deleted_below, trust=trust)
 
@@ -250,6 +252,7 @@ def is_from_another_program(survey: FolderSurvey) -> bool:
 
 
 def _is_manifest_lost(survey: FolderSurvey, manifest: Manifest) -> bool:
+    """Whether the log should have a manifest, but neither a valid file nor its copy was found."""
     circumstances, checkpoint = survey.circumstances, survey.circumstances.checkpoint
     if survey.source is not ManifestSource.MARKERS or not any(
         file.size for file in survey.files.values()
@@ -289,18 +292,19 @@ def _judge_listed(
         return None
     if BatchMatch.OTHER in (file.first, file.last):
         return Verdict.FOREIGN, "the file has other batches than were written"
-    size = f"the file has {file.size} bytes, not {content.size}"
+    size_reason = f"the file has {file.size} bytes, not {content.size}"
     if file.size < content.size:
         # The file may be a copy from before a compaction. Such a copy may begin with the same
         # batch, and would bring deleted keys back.
         may_be_older = survey.circumstances.compacts and survey.circumstances.is_replicated
-        return (Verdict.FOREIGN if may_be_older else Verdict.MISSING), size
+        return (Verdict.FOREIGN if may_be_older else Verdict.MISSING), size_reason
     if file.size > content.size and file.last is not BatchMatch.SAME and not is_last:
-        return Verdict.FOREIGN, size
+        return Verdict.FOREIGN, size_reason
     return None
 
 
 def _judge_unlisted_files(survey: FolderSurvey, manifest: Manifest) -> Iterator[Finding]:
+    """Yield verdicts on the files below the synced offset that the manifest does not list."""
     listed = {entry.base_offset for entry in manifest.segments}
     first = min(listed, default=0)
     for base_offset in survey.files:
@@ -324,14 +328,16 @@ def _trust_from_findings(
     """
     if survey.source is ManifestSource.COPY:
         return LogTrust.SHORTENED
-    ends = {entry.base_offset for entry in (*manifest.segments[:1], *manifest.segments[-1:])}
+    outermost_bases = {
+        entry.base_offset for entry in (*manifest.segments[:1], *manifest.segments[-1:])
+    }
     checkpoint = survey.circumstances.checkpoint
     recovery_point = checkpoint.recovery_point if checkpoint else 0
     for finding in findings:
         if (finding.end_offset or 0) > recovery_point:
             return LogTrust.SHORTENED
         is_new = finding.verdict is Verdict.FOREIGN or finding.base_offset not in survey.files
-        if is_new and finding.base_offset in ends:
+        if is_new and finding.base_offset in outermost_bases:
             return LogTrust.SHORTENED
     return LogTrust.SOUND
 
@@ -414,6 +420,11 @@ class TailJudgement:
 def judge_bad_batches(
     bad: BadBatches, stop: StopState, synced_offset: int, *, checkpoints_lost: bool
 ) -> TailJudgement:
+    """Decide whether bad bytes in the tail stay as a damaged range or end the log.
+
+    `stop` is how the broker last stopped. After a process crash only the last write can be
+    unfinished. After an unclean stop, any write above `synced_offset` may be lost.
+    """
     damage, offset = bad.damage, bad.damage.base_offset
     may_lack_writes = stop is StopState.UNCLEAN
     is_crash = stop is StopState.PROCESS_CRASH

@@ -103,12 +103,14 @@ def _find_differing_blocks(
     blocks: BlockChecksums, start: BlockBoundary, end: BlockBoundary, stored: bytes, reason: str
 ) -> Damage:
     """Return the blocks from the first to the last that differs, or all blocks if none does."""
-    boundaries, before = [], start
-    while before != end and (after := blocks.ceiling(before.position + 1)) is not None:
-        data = stored[before.position - start.position : after.position - start.position]
-        if checksum(data, before.crc) != after.crc:
-            boundaries += [before, after]
-        before = after
+    boundaries, block_start = [], start
+    while (
+        block_start != end and (block_end := blocks.ceiling(block_start.position + 1)) is not None
+    ):
+        data = stored[block_start.position - start.position : block_end.position - start.position]
+        if checksum(data, block_start.crc) != block_end.crc:
+            boundaries += [block_start, block_end]
+        block_start = block_end
     first, last = (boundaries[0], boundaries[-1]) if boundaries else (start, end)
     return Damage(first.offset, last.offset, first.position, last.position - first.position, reason)
 
@@ -118,7 +120,8 @@ def _split_ranges(
 ) -> tuple[list[Damage], list[Damage]]:
     """Return the parts of the ranges between `start` and `end`, and the parts outside.
 
-    `ranges` maps each range to the range with the size that was written.
+    `ranges` maps each damaged range to the same range with its original size, which includes any
+    bytes that the file has lost.
     """
     parts, outside = [], []
     for damage, written in ranges.items():
@@ -147,24 +150,31 @@ async def restore(log: Log, blocks: DamagedBlocks, proven: bytes) -> Damage | No
     compaction is under way. Raises the errors of `repair`.
     """
     segment = blocks.segment
-    wrong = await asyncio.to_thread(_wrong_batches, blocks, proven)
+    wrong_range = await asyncio.to_thread(_wrong_batches, blocks, proven)
     if not segment.is_unchanged(blocks.changes):
         return None
     # Replace the marked range with the range that really differs. The batch-by-batch check is less
     # exact: if a base offset is corrupt, it may have marked the neighbouring batch.
-    marked = wrong
-    if wrong.position + wrong.size > segment.size:
-        marked = replace(wrong, end_offset=segment.next_offset, size=segment.size - wrong.position)
-    before = segment.damage
+    marked = wrong_range
+    if wrong_range.position + wrong_range.size > segment.size:
+        marked = replace(
+            wrong_range, end_offset=segment.next_offset, size=segment.size - wrong_range.position
+        )
+    old_ranges = segment.damage
+    # `repair` accepts only a marked range. If it changes nothing, the old ranges are put back.
     ranges = tuple(sorted([*blocks.outside, marked], key=lambda damage: damage.base_offset))
     segment.damage = ranges
     segment.changes += 1
     try:
-        batches = proven[wrong.position - blocks.start.position :][: wrong.size]
-        return wrong if await repair(log, wrong.base_offset, wrong.end_offset, batches) else None
+        batches = proven[wrong_range.position - blocks.start.position :][: wrong_range.size]
+        return (
+            wrong_range
+            if await repair(log, wrong_range.base_offset, wrong_range.end_offset, batches)
+            else None
+        )
     finally:
         if segment.damage == ranges:
-            segment.damage = before
+            segment.damage = old_ranges
             segment.changes += 1
 
 

@@ -123,6 +123,9 @@ async def repair(
 
 
 def _find_damage(log: Log, base_offset: int, end_offset: int) -> tuple[Segment, Damage | None]:
+    """Return the segment at `base_offset`, and its damaged range that contains these offsets, if
+    any.
+    """
     log.health.check_readable()
     segment = log.segment_at(base_offset)
     for damage in segment.damage:
@@ -132,6 +135,7 @@ def _find_damage(log: Log, base_offset: int, end_offset: int) -> tuple[Segment, 
 
 
 def _epoch_at(epochs: Epochs, offset: int) -> int:
+    """Return the leader epoch at `offset`, the first epoch if `offset` is below it, or -1."""
     if not epochs:
         return -1
     _, first_offset = epochs[0]
@@ -140,6 +144,7 @@ def _epoch_at(epochs: Epochs, offset: int) -> int:
 
 
 def _is_unreplayed(log: Log, damage: Damage) -> bool:
+    """Whether the producer state was rebuilt without some batches of this range."""
     return any(
         skipped.base_offset < damage.end_offset and damage.base_offset < skipped.end_offset
         for skipped in log.damage.unreplayed
@@ -166,23 +171,28 @@ class _Repair:
 
     @property
     def _is_current(self) -> bool:
+        """Whether the segment and its damaged range are unchanged since this repair began."""
         segment = self._segment
         is_truncated = self._log.truncations != self._truncations
         return not (segment.removed or is_truncated) and self._damage in segment.damage
 
     async def run(self, batches: Buffer) -> bool:
+        """Write the batches, in place if possible.
+
+        Returns False if the log has changed meanwhile.
+        """
         log, segment, damage = self._log, self._segment, self._damage
         file = segment.batches().file
         data = await asyncio.to_thread(self._fit_batches_to_range, memoryview(batches))
         if segment.size - damage.size + len(data) > RELATIVE_OFFSET_MAX:
             raise SegmentTooLarge(ErrorCode.KAFKA_STORAGE_ERROR, f"{file.path} would exceed 2 GiB")
-        is_same = self._end_offset == damage.end_offset and len(data) == damage.size
-        if not is_same and self._is_current:
+        has_same_extent = self._end_offset == damage.end_offset and len(data) == damage.size
+        if not has_same_extent and self._is_current:
             log.seal(segment)
-        extends = damage.end_offset == segment.next_offset and len(data) >= damage.size
+        extends_file = damage.end_offset == segment.next_offset and len(data) >= damage.size
         is_written = (
             self._base_offset == damage.base_offset
-            and (is_same or extends)
+            and (has_same_extent or extends_file)
             and not isinstance(file, MissingFile)
             and await self._overwrite(file, data)
         )
@@ -225,9 +235,11 @@ class _Repair:
 
     @property
     def _is_before_damage(self) -> bool:
+        """Whether a damaged range begins where the repaired offsets end."""
         return any(damage.base_offset == self._end_offset for damage in self._segment.damage)
 
     def _check_epoch(self, header: BatchHeader) -> None:
+        """Raise CORRUPT_MESSAGE unless the batch's leader epoch is possible at its offset."""
         first_epoch, first_offset = self._epochs[0] if self._epochs else (-1, 0)
         is_unknown = (
             self._log.log_start_offset < header.next_offset <= first_offset
@@ -248,15 +260,18 @@ class _Repair:
         self._epoch_corrections.append(header)
 
     def _finish(self) -> None:
+        """Report the repair to the log, and request a rebuild of the producer state if the aborts
+        differ.
+        """
         log, first, end = self._log, self._base_offset, self._end_offset
         log.rewrites.note_repaired(self._epoch_corrections)
         # A copy that is compacted further, or was given up, may have other markers.
-        indexed = self._segment.transactions.marker_offsets(first, end)
-        is_other = indexed is not None and indexed != self._abort_offsets
-        log.damage.note_unreplayed([UnreplayedRange(first, end, None)] if is_other else [])
+        indexed_aborts = self._segment.transactions.marker_offsets(first, end)
+        aborts_differ = indexed_aborts is not None and indexed_aborts != self._abort_offsets
+        log.damage.note_unreplayed([UnreplayedRange(first, end, None)] if aborts_differ else [])
 
     async def _is_original_content(self, data: bytes) -> bool:
-        """Whether `data` is what the range held. Only then does the segment keep its digest.
+        """Whether `data` is what the range held. Only then does the segment keep its checksums.
 
         The checksums decide, if they can. Otherwise the size is the only evidence. Compaction may
         change a batch without changing its size, and a marker may be a new one.
@@ -274,24 +289,30 @@ class _Repair:
         return is_gapless and not any(header.is_control for header in headers)
 
     async def _overwrite(self, file: VfsFile, data: bytes) -> bool:
+        """Write `data` over the damaged bytes.
+
+        Returns False if the log changed or the sector is bad.
+        """
         log, segment, damage = self._log, self._segment, self._damage
         outcomes: list[OSError | None] = []
 
         def write() -> None:
-            done = 0
+            written_bytes = 0
             try:
-                while done < len(data):
-                    done += file.pwrite(memoryview(data)[done:], damage.position + done)
+                while written_bytes < len(data):
+                    written_bytes += file.pwrite(
+                        memoryview(data)[written_bytes:], damage.position + written_bytes
+                    )
                 segment.dirty = True
                 file.pread(len(data), damage.position)  # a bad sector may stay unreadable
                 outcomes.append(None)
             except OSError as error:
                 outcomes.append(error)
 
-        is_as_before = await self._is_original_content(data)
+        is_original = await self._is_original_content(data)
         if not self._is_current:
             return False
-        if not is_as_before:
+        if not is_original:
             log.facts.forget_checksums(segment)
         log.queue_change(write)  # queued, so that a later truncation cannot run before this write
         await asyncio.to_thread(log.flush)
@@ -320,15 +341,18 @@ class _Repair:
         )
 
     def _write_copy(self, source: VfsFile, data: bytes, target: VfsFile) -> Segment:
+        """Copy the segment from `source` to `target`, with `data` in place of the
+        repaired offsets.
+        """
         log, segment, damage = self._log, self._segment, self._damage
-        others, end = segment.damage, damage.position + damage.size
+        all_ranges, end = segment.damage, damage.position + damage.size
         copy_bytes(source, 0, damage.position, target)
-        known = [other for other in others if other.base_offset < damage.base_offset]
+        copy_ranges = [other for other in all_ranges if other.base_offset < damage.base_offset]
 
         def keep_damaged(first: int, end_offset: int) -> None:
             if first < end_offset:
                 size = 0 if isinstance(source, MissingFile) else damage.size
-                known.append(
+                copy_ranges.append(
                     Damage(first, end_offset, target.size(), HEADER_SIZE + size, damage.reason)
                 )
                 leader_epoch = _epoch_at(self._epochs, first)
@@ -339,11 +363,11 @@ class _Repair:
         write_all(target, data)
         keep_damaged(self._end_offset, damage.end_offset)
         shift = target.size() - end
-        later = (other for other in others if other.base_offset > damage.base_offset)
-        known += (replace(other, position=other.position + shift) for other in later)
+        later = (other for other in all_ranges if other.base_offset > damage.base_offset)
+        copy_ranges += (replace(other, position=other.position + shift) for other in later)
         copy_bytes(source, end, segment.size, target)
         target.fsync()
-        copy = segment.copy_with_file(target, known)
+        copy = segment.copy_with_file(target, copy_ranges)
         batches = copy.batches(CHUNK_BYTES, self._epochs)
         install_indexes(copy, build_indexes(copy, batches, log.config.index_interval_bytes))
         return copy
@@ -411,6 +435,7 @@ async def give_up(
 def _build_empty_batches(
     base_offset: int, end_offset: int, markers: dict[int, bytearray], epochs: Epochs
 ) -> bytearray:
+    """Return batches that fill the offsets: the `markers`, and empty batches between them."""
     parts = bytearray()
     edges = {*markers, *(at + 1 for at in markers), *(start for _, start in epochs)}
     inner = sorted(at for at in edges if base_offset < at < end_offset)
@@ -492,12 +517,12 @@ def _with_markers(
         gaps.append(range(offset, header.base_offset))
         offset = header.next_offset
     gaps.append(range(offset, part.end_offset))
-    free = (offset for gap in gaps for offset in gap if offset not in parts)
-    for wanted, batch in markers.items():  # aborts come first, and have their exact offsets
+    free_offsets = (offset for gap in gaps for offset in gap if offset not in parts)
+    for wanted_offset, batch in markers.items():  # aborts come first, and have their exact offsets
         if read_header(batch).producer_id in producer_ids:
             continue
-        is_free = wanted not in parts and any(wanted in gap for gap in gaps)
-        at = wanted if is_free else next(free, None)
+        is_free = wanted_offset not in parts and any(wanted_offset in gap for gap in gaps)
+        at = wanted_offset if is_free else next(free_offsets, None)
         if at is not None:
             patch_offset_and_epoch(batch, 0, base_offset=at, leader_epoch=_epoch_at(epochs, at))
             parts[at] = batch
@@ -514,6 +539,7 @@ def _check_file_not_restored(log: Log, segment: Segment) -> None:
 
 
 def _save_damaged_bytes(log: Log, file: VfsFile, damage: Damage) -> None:
+    """Keep the bytes of a range that is given up in a separate file."""
     if damage.size and not isinstance(file, MissingFile):
         keeper = CutFileWriter(log.vfs, log.folder, log.clock.timestamp_ms(), ())
         end = damage.position + damage.size
@@ -530,7 +556,7 @@ async def _rebuild_lost_markers(
     if not damage.may_hold_marker:
         return {}
     replayer = replayer_before_segment(log, segment)
-    old = await read_damaged_bytes(log, damage, CHUNK_BYTES)
+    damaged_bytes = await read_damaged_bytes(log, damage, CHUNK_BYTES)
     if not await replay_up_to(replayer, log, damage.base_offset):
         return None
     first, end = damage.base_offset, damage.end_offset
@@ -539,21 +565,29 @@ async def _rebuild_lost_markers(
         for producer_id, producer in replayer.producers.items()
         if producer.transaction_first_offset is not None
     }
-    ended = sorted(open_producers, key=lambda producer_id: producer_id.to_bytes(8) != old[43:51])
+    # Bytes 43 to 50 of a batch are its producer id. The producer of the first damaged batch sorts
+    # first, so that its marker gets the first free offset.
+    ended_producer_ids = sorted(
+        open_producers, key=lambda producer_id: producer_id.to_bytes(8) != damaged_bytes[43:51]
+    )
     outcomes: dict[int, tuple[int, bool]] = {}
     if not _is_unreplayed(log, damage):
         is_commit = True  # a transaction that is neither aborted nor open has committed
         for aborted in log.aborted_transactions(first, end):
-            if aborted.first_offset < first and aborted.producer_id in ended:
-                ended.remove(aborted.producer_id)
+            if aborted.first_offset < first and aborted.producer_id in ended_producer_ids:
+                ended_producer_ids.remove(aborted.producer_id)
                 if aborted.last_offset < end:
                     outcomes[aborted.last_offset] = aborted.producer_id, False
         for producer_id, producer in log.producers.items():
             open_offset = producer.transaction_first_offset
-            if producer_id in ended and open_offset is not None and open_offset < first:
-                ended.remove(producer_id)
-    free = (offset for offset in range(first, end) if offset not in outcomes)
-    for producer_id, offset in zip(ended, free, strict=False):
+            if (
+                producer_id in ended_producer_ids
+                and open_offset is not None
+                and open_offset < first
+            ):
+                ended_producer_ids.remove(producer_id)
+    free_offsets = (offset for offset in range(first, end) if offset not in outcomes)
+    for producer_id, offset in zip(ended_producer_ids, free_offsets, strict=False):
         outcomes[offset] = producer_id, is_commit
     return {
         offset: end_transaction_batch(

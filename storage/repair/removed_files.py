@@ -53,6 +53,7 @@ def is_active_file_removed(vfs: Vfs, log: Log) -> bool:
 
 
 def find_removed(vfs: Vfs, logs: Iterable[Log]) -> list[Log]:
+    """Return the logs whose active segment's file is gone."""
     return [log for log in logs if is_active_file_removed(vfs, log)]
 
 
@@ -165,6 +166,7 @@ class RemovedFilesRescue:
         )
 
     def sync(self) -> None:
+        """Sync the copies, and write the log's manifest again."""
         with contextlib.suppress(OSError):  # the log counts as not synced in any case
             for copy in self._copies.values():
                 copy.fsync()
@@ -173,6 +175,7 @@ class RemovedFilesRescue:
             self._vfs.fsync_dir(self._log.directory.path)
 
     def _copy_of(self, segment: Segment) -> VfsFile | None:
+        """Return the file to which a removed segment is copied, or None if it needs no copy."""
         path = segment.file_path(names.LOG_SUFFIX)
         if segment not in self._copies and not segment.removed and not self._vfs.exists(path):
             # An older release treats a missing index as empty, but rebuilds a damaged index.

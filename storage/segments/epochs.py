@@ -39,7 +39,10 @@ class LeaderEpochCache:
 
     def __init__(self, entries: Iterable[tuple[int, int]] = ()) -> None:
         self.entries: tuple[EpochEntry, ...] = ()
-        """The entries, oldest first. A thread may keep this value."""
+        """The entries, oldest first.
+
+        The tuple is replaced at each change, so a thread may keep it.
+        """
         self.newest_epoch = self.newest_offset = -1
         """The values of the last entry, for appends to compare with. Both are -1 if there is no
         entry.
@@ -73,7 +76,10 @@ class LeaderEpochCache:
         self._set((*self.entries, EpochEntry(leader_epoch, start_offset)))
 
     def correct(self, leader_epoch: int, base_offset: int, end_offset: int) -> None:
-        """Note the epoch of a repaired batch. It lies between those of the intact neighbours."""
+        """Note the leader epoch of a repaired batch.
+
+        That epoch lies between the epochs of the batch's intact neighbours.
+        """
         entries = self.entries
         self.truncate_to(base_offset)
         self.assign(leader_epoch, base_offset)

@@ -57,7 +57,10 @@ def rebuild_indexes(segment: Segment, index_interval_bytes: int) -> None:
 
 
 def build_indexes(segment: Segment, batches: BatchWalker, index_interval_bytes: int) -> Segment:
-    """Return a copy of `segment` with new indexes. This changes nothing, and runs in any thread."""
+    """Return a copy of `segment` with new indexes.
+
+    This leaves `segment` unchanged, and may run in any thread.
+    """
     built = segment.empty_copy()
     built.checksums.expect(NO_BATCHES, built.base_offset)
     for position, item in batches.walk(resolves=True):
@@ -190,6 +193,10 @@ def _walk_from_entry(
 def _load_max_timestamp(
     segment: Segment, last_entry: TimeEntry | None, walked_newest: TimeEntry | None
 ) -> None:
+    """Set the segment's largest timestamp from its time index.
+
+    Raises DecodeError if it is wrong.
+    """
     # If the index was saved on sealing or closing, its last entry has the largest timestamp.
     segment.max_timestamp, segment.max_timestamp_offset = last_entry or (-1, segment.base_offset)
     if segment.newest == walked_newest:
@@ -204,13 +211,16 @@ def _load_max_timestamp(
 
 
 def _is_max_timestamp_correct(segment: Segment, *, is_quick: bool) -> bool:
+    """Whether the batches near the indexed maximum and near the segment's end confirm
+    that maximum.
+    """
     timestamp, newest_offset = segment.newest
     for offset in {newest_offset, segment.next_offset - 1}:
         for _, item in walk_from(segment, offset, is_quick=is_quick):
             if not isinstance(item, Damage):
-                is_named = timestamp >= 0 and offset == newest_offset < item.next_offset
+                is_indexed_batch = timestamp >= 0 and offset == newest_offset < item.next_offset
                 if item.max_timestamp > timestamp or (
-                    is_named
+                    is_indexed_batch
                     and (item.max_timestamp, item.last_offset) != (timestamp, newest_offset)
                 ):
                     return False
@@ -222,6 +232,7 @@ def _is_max_timestamp_correct(segment: Segment, *, is_quick: bool) -> bool:
 def _check_last_entries(
     segment: Segment, last: OffsetEntry | None, last_time: TimeEntry | None
 ) -> None:
+    """Raise DecodeError if the last entry of either index points outside the segment."""
     if last is not None:
         offset, position = last
         if not (

@@ -30,7 +30,9 @@ from storage.segments.scan import LARGE_READ_BYTES, SMALL_READ_BYTES, LocatedHea
 from storage.segments.segment import Segment
 
 _STEPS_BACK_MAX = 256
+"""How many index entries `find_walk_start` tries before it starts at the segment's first byte."""
 _LOOK_UP_BATCHES_MAX = 2_000
+"""A look-up that reads this many batches beyond one index interval treats the index as wrong."""
 
 
 class BatchBoundary(NamedTuple):

@@ -19,6 +19,8 @@ _ATTEMPTS_MAX: Final = 64  # in one call of `trim`
 
 
 class Releasable(Protocol):
+    """The segments of one log. `release_cold` closes those that were not read recently."""
+
     def release_cold(self) -> None: ...
 
 
@@ -53,9 +55,10 @@ class OpenSegments:
             self._release_candidates[segments] = None
 
     def pop_release_candidates(self) -> list[Releasable]:
+        """Return the release candidates, and forget them."""
         with self._lock:
-            warm, self._release_candidates = self._release_candidates, WeakKeyDictionary()
-        return [*warm]
+            candidates, self._release_candidates = self._release_candidates, WeakKeyDictionary()
+        return [*candidates]
 
     def trim(self) -> None:
         """Close the segments that were opened first, down to the limit. Only the thread that owns

@@ -13,7 +13,9 @@ from ottla.record.batch import CRC_POSITION, HEADER_SIZE, LENGTH_OVERHEAD, Batch
 from ottla.record.build import empty_batch
 
 PLACEHOLDER_CRC_MASK: Final = 0xFF << 24
+"""The bits that are inverted in a placeholder's CRC."""
 _GIVEN_UP_SEQUENCE: Final = -2
+"""The base sequence by which a given-up batch is recognized."""
 
 
 def build_placeholder(base_offset: int, end_offset: int, leader_epoch: int, size: int = 0) -> bytes:

@@ -87,7 +87,7 @@ def _read_run(
     transactions = _TransactionPositions()
     marks: list[IndexCandidate] = []
     max_timestamp, max_timestamp_position = -1, 0
-    position, last, mark_after = 0, 0, gap
+    position, last_position, mark_after = 0, 0, gap
     while position < size_max:
         length, leader_epoch, attributes, timestamp, producer_id = unpack(data, position)
         end = position + length + LENGTH_OVERHEAD
@@ -104,12 +104,18 @@ def _read_run(
                 _index_candidate(data, position, end, max_timestamp, max_timestamp_position)
             )
             mark_after = position + gap
-        last, position = position, end
-    if mark_after != last + gap or not marks:
-        marks.append(_index_candidate(data, last, position, max_timestamp, max_timestamp_position))
+        last_position, position = position, end
+    # The last batch is always marked.
+    if mark_after != last_position + gap or not marks:
+        marks.append(
+            _index_candidate(data, last_position, position, max_timestamp, max_timestamp_position)
+        )
     count = transactions.marker_count + sum(map(len, by_producer.values()))
     latest_positions = (
-        at for key, found in by_producer.items() if key >= 0 for at in found[-batches_kept:]
+        at
+        for key, batch_positions in by_producer.items()
+        if key >= 0
+        for at in batch_positions[-batches_kept:]
     )
     positions = {*latest_positions, *transactions.ends, *transactions.recent}
     return BatchRun(data[:position], count, marks, sorted(positions))
@@ -124,7 +130,11 @@ def _index_candidate(
 
 
 class _TransactionPositions:
-    """The positions of the batches at both `ends` of each transaction, and of the `recent` ones."""
+    """Collects the positions of transactional batches.
+
+    `ends` has the first batch and the marker of each transaction, and `recent` has the latest
+    batches with records.
+    """
 
     __slots__ = ("_begun", "ends", "marker_count", "recent")
 

@@ -11,6 +11,8 @@ are out of order. With `is_exact`, those ranges raise KnownDamage too.
 
 A *slice* is a byte range of a segment's file that contains whole batches. A *block* is about 32 KiB
 of a segment's batches, with one checksum.
+
+A `Pace` counts the steps of such work, and may pause it so that the event loop can run.
 """
 
 from __future__ import annotations
@@ -57,6 +59,7 @@ _BLOCK_ALIGNMENT_SLACK_DIVISOR: Final = 16
 """To end with a block, a slice may be up to 1/16 smaller than allowed."""
 _PACE_STEPS_PER_HEADER: Final = 4
 _TRANSACTION_SCAN_BYTES_MAX: Final = 4 << 20
+"""About how many bytes `may_be_transactional` reads at most."""
 _TIMESTAMP_MAX: Final = 2**63 - 1
 
 _cached_results: Final[OrderedDict[Hashable, TimestampAndOffset | None]] = OrderedDict()
@@ -91,9 +94,9 @@ def find_slice(
         if not at_least_one or header.next_offset > end_offset:
             return None
         end, slice_end_offset = start + header.size, header.next_offset
-    found = LogSlice(segment.file, start, end - start, base_offset, slice_end_offset)
-    found.ends_segment = slice_end_offset == segment.next_offset
-    return found
+    log_slice = LogSlice(segment.file, start, end - start, base_offset, slice_end_offset)
+    log_slice.ends_segment = slice_end_offset == segment.next_offset
+    return log_slice
 
 
 def _block_end(segment: Segment, limit: int, max_bytes: int) -> BatchBoundary | None:
@@ -140,12 +143,12 @@ def find_timestamp(
             max(log_start_offset, at) for at in find_time_search_start(segment, timestamp, 0)
         )
         span = _SearchRange.of_segment(segment, first, lowest, end_offset, is_exact)
-        found = compute_for_lookup(
+        record = compute_for_lookup(
             (span.key, timestamp, log_start_offset),
             partial(span.first_record, timestamp, log_start_offset),
         )
-        if found is not None:
-            return found if found.offset < end_offset else None
+        if record is not None:
+            return record if record.offset < end_offset else None
     return None
 
 
@@ -170,15 +173,15 @@ def find_max_timestamp(
             break
         if segment.next_offset <= log_start_offset or not segment.size:
             continue
-        found = segment.newest
+        newest_entry = segment.newest
         if is_exact and segment.has_unindexed_damage and segment.damage:
             raise KnownDamage(segment.damage[-1])
-        if found.last_offset >= end_offset:
+        if newest_entry.last_offset >= end_offset:
             first, lowest = find_time_search_start(segment, None, end_offset)
             span = _SearchRange.of_segment(segment, first, lowest, end_offset, is_exact)
-            found = compute_for_lookup(span.key, span.max_timestamp)
-        if found.timestamp > max_timestamp:
-            max_timestamp, best = found.timestamp, (found, segment)
+            newest_entry = compute_for_lookup(span.key, span.max_timestamp)
+        if newest_entry.timestamp > max_timestamp:
+            max_timestamp, best = newest_entry.timestamp, (newest_entry, segment)
     if best is None:
         return None
     (timestamp, last_offset), segment = best
@@ -219,14 +222,14 @@ def find_aborted(
     A marker follows the records of its transaction. `segments` therefore begins with the segment
     that holds `offset`.
     """
-    found = []
+    transactions = []
     for segment in segments:
         for aborted in segment.transactions.entries_from(offset):
             if aborted.first_offset < end_offset:
-                found.append(aborted)
+                transactions.append(aborted)
             if aborted.last_stable_offset >= end_offset:
-                return found
-    return found
+                return transactions
+    return transactions
 
 
 def may_be_transactional(segment: Segment, offset: int, end_offset: int) -> bool:
@@ -252,6 +255,7 @@ class _SearchRange:
     """The batches from a boundary on that begin below `end_offset`."""
 
     name: Hashable
+    """Identifies the segment or slice that is searched, as a part of `key`."""
     batches: BatchWalker
     start: BatchBoundary
     """The position and the offset of the first batch."""
@@ -287,24 +291,29 @@ class _SearchRange:
 
     @property
     def key(self) -> Hashable:
+        """Identifies this range for `compute_for_lookup`."""
         return self.name, self.start, self.end_offset, self.is_exact
 
     def first_record(
         self, timestamp: int, first_offset: int, pace: Pace
     ) -> TimestampAndOffset | None:
+        """Return the first record at or after `timestamp`, from `first_offset` on, or None.
+
+        Raises KnownDamage if a damaged range lies directly before that record, or ends the search.
+        """
         damage = None
         for position, header in self._walk(pace):
             if isinstance(header, Damage):
                 damage = damage or header
                 continue
             if header.max_timestamp >= timestamp and header.next_offset > first_offset:
-                found = _find_in_batch(
+                record = _find_in_batch(
                     self.batches, position, header, timestamp, first_offset, pace
                 )
-                if found is not None:
-                    if damage and found.offset == header.base_offset:
+                if record is not None:
+                    if damage and record.offset == header.base_offset:
                         break
-                    return found
+                    return record
             damage = None
         if damage:
             raise KnownDamage(damage)
@@ -360,16 +369,16 @@ def _find_in_batch(
         return _cached_results[key]
     records = batches.read(position + HEADER_SIZE, header.size - HEADER_SIZE)
     try:
-        found = _find_in_records(records, header, timestamp, first_offset, pace)
+        record = _find_in_records(records, header, timestamp, first_offset, pace)
     except DecodeError:
         # The CRC was correct, so the producer sent the batch like this. The start of the batch is a
         # safe result, because no record at or after the timestamp lies before it.
-        found = TimestampAndOffset(header.max_timestamp, first_offset, header.leader_epoch)
+        record = TimestampAndOffset(header.max_timestamp, first_offset, header.leader_epoch)
     if pace is PAUSING_PACE:
-        _cached_results[key] = found
+        _cached_results[key] = record
         if len(_cached_results) > CACHED_RESULTS_MAX:
             _cached_results.popitem(last=False)
-    return found
+    return record
 
 
 def _find_in_records(

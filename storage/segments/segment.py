@@ -323,16 +323,17 @@ class Segment:
             self._note_first_batch(read_header(run.batches))
         if (sums := self.checksums.sums) is not None:
             sums.add_run(run)
-        indexed = -indexes.unindexed_bytes
+        # The position of the last indexed batch, counted from the start of the run.
+        indexed_position = -indexes.unindexed_bytes
         for position, _, last_offset, max_timestamp, max_timestamp_offset in run.marks:
             if max_timestamp > self.max_timestamp:
                 self.max_timestamp, self.max_timestamp_offset = max_timestamp, max_timestamp_offset
-            if position - indexed > index_interval_bytes:
+            if position - indexed_position > index_interval_bytes:
                 indexes.append(
                     last_offset, start + position, self.max_timestamp, self.max_timestamp_offset
                 )
-                indexed = position
-        indexes.unindexed_bytes = len(run.batches) - indexed
+                indexed_position = position
+        indexes.unindexed_bytes = len(run.batches) - indexed_position
         self.size, self.next_offset = start + len(run.batches), run.last.next_offset
         self.dirty, self.limits = True, None
         if self.boundaries is not None:
@@ -345,6 +346,7 @@ class Segment:
             self.checksums.replace(RunningChecksums.empty(self.base_offset, has_blocks=has_blocks))
 
     def _index_batch(self) -> None:
+        """Add index entries for the batch that `note` is adding."""
         self.indexes.append(
             self.next_offset - 1, self.size, self.max_timestamp, self.max_timestamp_offset
         )
@@ -395,12 +397,16 @@ class Segment:
         if not new:
             return False
         ranges = sorted([*self.damage, *new], key=lambda damage: damage.base_offset)
+        # Ranges that overlap are joined. If there are too many, so are those with the fewest bytes
+        # between them.
         distances = sorted(b.position - a.position - a.size for a, b in pairwise(ranges))
-        joined_max = distances[-DAMAGED_RANGES_MAX] if len(ranges) > DAMAGED_RANGES_MAX else -1
+        joined_distance_max = (
+            distances[-DAMAGED_RANGES_MAX] if len(ranges) > DAMAGED_RANGES_MAX else -1
+        )
         merged = ranges[:1]
         for damage in ranges[1:]:
             last = merged[-1]
-            if damage.position - last.position - last.size > joined_max:
+            if damage.position - last.position - last.size > joined_distance_max:
                 merged.append(damage)
             elif damage.end_offset > last.end_offset:
                 size = damage.position + damage.size - last.position
@@ -435,7 +441,10 @@ class Segment:
             self.on_repaired()
 
     def copy_with_file(self, file: VfsFile, damage: Sequence[Damage]) -> Segment:
-        """Return a sealed segment with the same offsets in another file. It needs indexes."""
+        """Return a sealed segment with the same offsets in another file.
+
+        The caller must build its indexes.
+        """
         copy = self.empty_copy()
         copy.files.log, copy.size, copy.next_offset = file, file.size(), self.next_offset
         copy.damage, copy.transactions, copy.sealed = tuple(damage), self.transactions, True
@@ -444,6 +453,7 @@ class Segment:
     def replace_aborted(
         self, offset: int, end_offset: int, aborted: Iterable[AbortedTransaction]
     ) -> None:
+        """Replace the transaction index entries for the offsets in [`offset`, `end_offset`)."""
         self.transactions.replace(offset, end_offset, aborted, is_all=offset == self.base_offset)
         self.transactions.cut(self.next_offset)
         if self.transactions.unsaved:
@@ -487,12 +497,12 @@ class Segment:
     def empty_copy(self) -> Segment:
         """Return a segment with the same names and without batches, to be indexed anew."""
         files, offset = self.files, self.base_offset
-        twin = Segment(
+        copy = Segment(
             files.vfs, files.folder, offset, size=0, next_offset=offset, ending=files.ending
         )
-        twin.expected = self.expected
-        twin.begin_indexes()
-        return twin
+        copy.expected = self.expected
+        copy.begin_indexes()
+        return copy
 
     # Saving
 

@@ -155,7 +155,7 @@ class SegmentList:
         return not was_empty
 
     def close_files(self, base_offset: int) -> bool:
-        """Close the files of a rolled segment. Returns False if that has to wait."""
+        """Close the files of a rolled segment. Returns False if they must stay open for now."""
         number = bisect_left(self._bases, base_offset)
         if number >= len(self._bases) - 1 or self._bases[number] != base_offset:
             return True
@@ -193,6 +193,8 @@ class SegmentList:
             self._open.trim()
             segment = self._segments[bisect_right(self._bases, offset) - 1]
             return search.find_slice(segment, offset, max_bytes, end_offset, at_least_one)
+        # The newest batches need no index: `_boundaries` has the offset and the position after
+        # each.
         offsets, positions = self._boundaries[::2], self._boundaries[1::2]
         first = bisect_right(offsets, offset) - 1
         start = positions[first]
@@ -256,9 +258,9 @@ class SegmentList:
     ) -> search.TimestampAndOffset | None:
         """Return the first record with the largest timestamp below `end_offset`, or None."""
         segments, last = self._segments, self._index_at(end_offset)
-        newest = self._summary.max_timestamp_index_before(segments, last)
-        if newest is not None and segments[newest].next_offset > start_offset:
-            segments = [segments[newest], segments[last]]
+        newest_index = self._summary.max_timestamp_index_before(segments, last)
+        if newest_index is not None and segments[newest_index].next_offset > start_offset:
+            segments = [segments[newest_index], segments[last]]
         return search.find_max_timestamp(segments, start_offset, end_offset, is_exact=is_exact)
 
     # Removing. At the end of the log, the last segment is removed first: a crash leaves a prefix.
@@ -306,7 +308,7 @@ class SegmentList:
         The active segment must not be among them.
         """
         for segment in self._segments[:count]:
-            # Before `record`, or a concurrent flush could put it back into the manifest.
+            # Set this before `record` runs, or a concurrent flush could list the segment again.
             segment.removed = True
         self._writes.add(record, may_repeat=True)
         for _ in range(count):
@@ -335,7 +337,7 @@ class SegmentList:
             return False
         self._open.trim()
         for source in sources:
-            # Before `begin`, or a concurrent flush could put it back into the manifest.
+            # Set this before `begin` runs, or a concurrent flush could list the segment again.
             source.removed = True
         self._writes.add(begin, may_repeat=True)
         for source in sources:
@@ -384,6 +386,7 @@ class SegmentList:
         self._splice_in(bisect_left(self._bases, base_offset), [segment], empty)
 
     def _splice_in(self, first: int, sources: Sequence[Segment], cleaned: Segment) -> None:
+        """Put `cleaned` in place of `sources`, which begin at the index `first`, in memory only."""
         end = first + len(sources)
         cleaned.expected = self._expected
         self._summary.clear()
@@ -428,6 +431,7 @@ class SegmentList:
         return sum(1 for _ in due)
 
     def unlink_removed(self, count: int) -> None:
+        """Delete the oldest `count` of the `*.deleted` files from the disk. Blocks."""
         for _ in range(count):
             _, path = self._removed_files.pop(0)
             if self._vfs.exists(path):
@@ -437,8 +441,9 @@ class SegmentList:
 def _note_open(
     open_segments: OpenSegments, owner: weakref.ref[SegmentList], segment: Segment
 ) -> None:
-    if (warm := owner()) is not None:
-        open_segments.add_release_candidate(warm)
+    """Register a segment whose file was opened, so that the file is closed again later."""
+    if (segment_list := owner()) is not None:
+        open_segments.add_release_candidate(segment_list)
     base_offset = segment.base_offset
     open_segments.add(
         segment.path, lambda: (segments := owner()) is None or segments.close_files(base_offset)
