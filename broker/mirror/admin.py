@@ -42,6 +42,7 @@ class NewMirroredTopic:
     configs: Mapping[str, str] = field(default_factory=dict)
     leader_epoch: int = 0
     notes: Mapping[str, str] = field(default_factory=dict)
+    """The initial `notes` of the topic's mirror state in the metadata."""
     replaces: Uuid | None = None
     """The id of the stopped, promoted or ordinary topic that already has this name."""
     aside_name: str = ""
@@ -101,6 +102,7 @@ class MirrorAdmin:
         """
         message = pb.ChangeMirror(
             link=None if link is None else mirror_link_message(link),
+            # `Work` and `paced` let this long loop yield to the event loop.
             topics=await Work(lambda: [mirrored_topic_message(topic) for topic in paced(topics)]),
             leader_epoch_min=leader_epoch_min,
             retained_topic_ids=retained,
@@ -156,6 +158,7 @@ class MirrorAdmin:
         return errors
 
     async def _execute(self, command: pb.Command, done_if: ErrorCode | None = None) -> pb.Result:
+        """Run the command, and wait briefly until this broker's metadata shows the result."""
         outcome = await self._commands.execute(
             command, TIMEOUT_MS, wait_for_brokers=True, done_if=done_if
         )

@@ -47,6 +47,7 @@ BrokerHandler: TypeAlias = Callable[[Any], Awaitable[object]]
 
 
 async def encode_json(value: object) -> bytes:
+    """Encode a value as JSON. `Work` and `paced` let a long encoding yield to the event loop."""
     encoder = json.JSONEncoder(default=_as_json, separators=(",", ":"))
     return await Work(lambda: "".join(paced(encoder.iterencode(value))).encode())
 

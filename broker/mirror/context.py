@@ -70,7 +70,9 @@ class MirrorContext:
     schemas_topic: str
     audit_topic: str | None
     actions: dict[str, AdminHandler] = field(default_factory=dict)
+    """The handlers of administrators' calls, by name."""
     _handlers: dict[str, BrokerHandler] = field(default_factory=dict)
+    """The handlers of calls between brokers, by name."""
 
     @property
     def state(self) -> ClusterState:
@@ -120,6 +122,7 @@ class MirrorContext:
     async def call_runner(
         self, name: str, arguments: object = None, timeout_ms: int = CALL_MS_MAX
     ) -> Any:
+        """Call the broker that runs the links. Raises NOT_CONTROLLER if there is none."""
         if (broker_id := link_runner_broker_id(self.state)) is None:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "no broker runs the mirrors at present")
         return await self.call(broker_id, name, arguments, timeout_ms)

@@ -56,10 +56,10 @@ def changed_link(stored: MirrorLink, request: LinkRequest) -> MirrorLink:
 
     Raises INVALID_REQUEST, whose message never quotes a credential.
     """
-    given = {
+    changed_options = {
         name: value for name in _OPTION_FIELDS if (value := getattr(request, name)) is not None
     }
-    link = replace(stored, **given)
+    link = replace(stored, **changed_options)
     if not 0 <= link.bytes_per_second < 1 << 63:
         raise _invalid_request(
             "the rate limit is out of range: give bytes per second, or 0 for no limit"
@@ -110,22 +110,22 @@ def _parse_addresses(text: str) -> tuple[str, ...]:
     return addresses
 
 
-def _to_mirror_security(given: SourceSecurity) -> MirrorSecurity:
-    key = given.tls_key or given.tls_cert
-    if key and not (given.tls_cert and "PRIVATE KEY-----" in key):
+def _to_mirror_security(requested: SourceSecurity) -> MirrorSecurity:
+    key = requested.tls_key or requested.tls_cert
+    if key and not (requested.tls_cert and "PRIVATE KEY-----" in key):
         raise _invalid_request(
             "a client certificate and its key belong together, both as text in PEM"
         )
     security = MirrorSecurity(
-        is_tls=given.tls or bool(given.tls_ca or given.tls_cert),
-        ca_pem=_extract_certificates(given.tls_ca, "authority"),
-        certificate_pem=_extract_certificates(given.tls_cert, "client certificate"),
+        is_tls=requested.tls or bool(requested.tls_ca or requested.tls_cert),
+        ca_pem=_extract_certificates(requested.tls_ca, "authority"),
+        certificate_pem=_extract_certificates(requested.tls_cert, "client certificate"),
         key_pem=key,
-        mechanism=given.mechanism,
-        user=given.user,
-        checks_hostname=given.checks_hostname,
+        mechanism=requested.mechanism,
+        user=requested.user,
+        checks_hostname=requested.checks_hostname,
     )
-    return _with_secret(security, given.secret)
+    return _with_secret(security, requested.secret)
 
 
 def _with_login(stored: MirrorSecurity, change: LoginChange) -> MirrorSecurity:
@@ -152,10 +152,10 @@ def _extract_certificates(text: str, what: str) -> str:
 
     Only the field `key_pem` is treated as a secret, so a key in another field could be revealed.
     """
-    found = _CERTIFICATE.findall(text)
-    if text and not found:
+    certificates = _CERTIFICATE.findall(text)
+    if text and not certificates:
         raise _invalid_request(f"the {what} must be text in PEM: brokers read no file for a mirror")
-    return "".join(f"{certificate}\n" for certificate in found)
+    return "".join(f"{certificate}\n" for certificate in certificates)
 
 
 def _with_secret(security: MirrorSecurity, secret: str) -> MirrorSecurity:
@@ -168,8 +168,10 @@ def _check_security(security: MirrorSecurity) -> None:
     if not (security.mechanism or security.user or security.password):
         return
     if security.mechanism not in get_args(Mechanism):
-        known = ", ".join(get_args(Mechanism))
-        raise _invalid_request(f"a login at the source needs one of the SASL mechanisms {known}")
+        mechanisms = ", ".join(get_args(Mechanism))
+        raise _invalid_request(
+            f"a login at the source needs one of the SASL mechanisms {mechanisms}"
+        )
     if security.mechanism == TOKEN_MECHANISM:
         if security.user or not security.token:
             raise _invalid_request(f"{TOKEN_MECHANISM} needs a token, and no user")

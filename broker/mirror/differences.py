@@ -42,15 +42,16 @@ class Differences:
         self._names.setdefault((text, severity, remedy), set()).update(names)
 
     def __iter__(self) -> Iterator[Difference]:
+        """Yield one `Difference` for each sentence, with the names filled in."""
         for (text, severity, remedy), unsorted in sorted(self._names.items()):
             names = sorted(unsorted)
-            shown = ", ".join(names[:SHOWN_NAMES_MAX])
+            listed_names = ", ".join(names[:SHOWN_NAMES_MAX])
             if len(names) > SHOWN_NAMES_MAX:
-                shown += f" and {len(names) - SHOWN_NAMES_MAX} more"
+                listed_names += f" and {len(names) - SHOWN_NAMES_MAX} more"
             yield Difference(
                 kind=self._kind,
                 severity=severity,
-                text=text.replace("{}", shown, 1),
+                text=text.replace("{}", listed_names, 1),
                 remedy=remedy,
                 names=tuple(names[:NAMES_MAX]),
             )
@@ -75,6 +76,7 @@ def quoted_command_step(text: str, *words: str) -> Step:
 
 
 def exclusion_step(text: str, link: MirrorLink, topics: Sequence[str]) -> Step:
+    """Return a remedy step that excludes `topics`. The command replaces the `{}` in `text`."""
     options = _exclusion_options("--exclude-topic", link.excluded_topics, topics)
     return quoted_command_step(text, "mirror", "update", link.name, *options)
 
@@ -92,6 +94,7 @@ def _exclusion_options(option: str, stored: Sequence[str], names: Sequence[str])
 
     The options replace all stored patterns of the link, so the result repeats the stored patterns.
     """
+    # Brackets make each wildcard character in a name match only itself.
     added = [re.sub(r"[*?\[]", r"[\g<0>]", name) for name in names[:SHOWN_NAMES_MAX]]
     return [word for pattern in (*stored, *added) for word in (option, pattern)]
 

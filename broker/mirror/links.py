@@ -47,12 +47,16 @@ from ottla.protocol.calls.mirror import (
 ATTEMPTS_MAX: Final = 5
 NOTES_MAX: Final = 20
 CATCH_UP_MS: Final = 10_000
+"""The longest wait for this broker's metadata to catch up with the controller."""
 
 
 class Links:
     """Serves the actions on links, on any broker.
 
     Only a new link, address, credential or pattern needs a call to the source.
+
+    An *action* is a call from an administrator. `tails` reads the ends of local logs from their
+    leaders, and can abort their open transactions.
     """
 
     def __init__(self, context: MirrorContext, tails: LogTailReader) -> None:
@@ -86,9 +90,12 @@ class Links:
         """
         with contextlib.suppress(SourceError), contextlib.closing(Source(link)) as source:
             if len(topics) > 0 and await source.call(is_ottla, topics):
-                other = await source.call(read_promotion, link.name)
-                if other.is_complete and other.link.source_cluster_id == self._context.cluster_id:
-                    return other.generation + 1
+                source_promotion = await source.call(read_promotion, link.name)
+                if (
+                    source_promotion.is_complete
+                    and source_promotion.link.source_cluster_id == self._context.cluster_id
+                ):
+                    return source_promotion.generation + 1
         return 0
 
     async def _list(self, call: AdminCall) -> list[Link]:
@@ -114,17 +121,18 @@ class Links:
         return await self._change_link(call, name, lambda link: replace(link, is_paused=True))
 
     async def _resume(self, call: AdminCall) -> Link:
-        wanted = call.arguments(Selection)
-        name = wanted.name
+        """Resume the link and the named stopped topics, or replace those topics with new copies."""
+        selection = call.arguments(Selection)
+        name = selection.name
         if self._context.link(name).security.lacks_secret:
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST,
                 f"the mirror '{name}' has lost its password or key in a recovery: give it again "
                 f"with 'ottla mirror update {name}' and --from-password-file or --from-config",
             )
-        stopped = dict(self._stopped_topics(name, wanted.topics))
-        if wanted.copies_anew:
-            if not stopped or stopped.keys() != {*wanted.topics}:
+        stopped = dict(self._stopped_topics(name, selection.topics))
+        if selection.copies_anew:
+            if not stopped or stopped.keys() != {*selection.topics}:
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST,
                     "only stopped topics are copied anew: name them with --topic",
@@ -150,6 +158,7 @@ class Links:
     async def _delete(self, call: AdminCall) -> Link:
         link = self._context.link(call.arguments(Selection).name)
         if call.is_trial:
+            # This runs the controller's checks, and stores nothing.
             delete_link(self._context.state, pb.DeleteMirrorLink(name=link.name))
         else:
             await self._context.admin.delete_link(link.name)
@@ -228,6 +237,7 @@ class Links:
                 raise refused[mirror_topic.name]
 
     async def _plan(self, link: MirrorLink) -> LinkPlan:
+        """Read the source, and return which topics the link would copy. Nothing is stored."""
         with _translate_source_errors():
             preview = await check_source(self._context, link)
             link = replace(link, source_cluster_id=preview.cluster_id)
@@ -241,8 +251,10 @@ class Links:
         if len(skipped) > NOTES_MAX:
             skipped[NOTES_MAX:] = [f"{len(skipped) - NOTES_MAX} more topics are left out."]
         notes = [*skipped, *preview.notes]
-        kept = mirroring_topics(self._context, link.name).keys() - {self._context.schemas_topic}
-        if names := sorted(name for name in kept if not link.selects_topic(name)):
+        copied_topics = mirroring_topics(self._context, link.name).keys() - {
+            self._context.schemas_topic
+        }
+        if names := sorted(name for name in copied_topics if not link.selects_topic(name)):
             notes.append(
                 f"The patterns omit {named('topic', names)} that the link copies already. To end "
                 "a copy, promote or delete it."

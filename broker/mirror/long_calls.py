@@ -27,6 +27,10 @@ CALLS_MAX: Final = 32
 
 @dataclass(slots=True)
 class _Call:
+    """A running action, the number of its waiting callers, and the timer that cancels it if
+    abandoned.
+    """
+
     work: asyncio.Future[object]
     callers: int = 0
     expiry: asyncio.TimerHandle | None = None

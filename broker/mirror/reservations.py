@@ -49,6 +49,7 @@ class TopicNameReservations:
         return reserved
 
     async def _topics(self, link: MirrorLink, requested_ms: int) -> frozenset[str]:
+        """Return the names of the source's topics, from the last listing if that is recent."""
         listed_ms, names = self._listings.get(
             link.name, (requested_ms - LISTING_CACHE_MS, frozenset())
         )

@@ -47,6 +47,7 @@ class MirrorService:
         link's name.
         """
         self._problems: list[Callable[[], Iterable[Problem]]] = []
+        # `Links` and `Verifier` register their handlers in `context`, which keeps them alive.
         Links(context, LogTailReader(context, self.copier))
         self.reservations = TopicNameReservations(context)
         self.runners = Runners(context)
@@ -71,13 +72,13 @@ class MirrorService:
             group.create_task(_run_all(self._broker_tasks))
             while True:
                 links = self.context.state.mirror_links if self.context.is_runner else {}
-                wanted = {(link.name, link.source_cluster_id) for link in links.values()}
-                if ended := [running.pop(key) for key in running.keys() - wanted]:
+                links_to_run = {(link.name, link.source_cluster_id) for link in links.values()}
+                if ended := [running.pop(key) for key in running.keys() - links_to_run]:
                     for task in ended:
                         task.cancel()
                     await asyncio.wait(ended)
                     continue
-                for key in wanted - running.keys():
+                for key in links_to_run - running.keys():
                     tasks = [partial(link_task, key[0]) for link_task in self._link_tasks]
                     running[key] = group.create_task(_run_all(tasks))
                 await self.context.changed(60_000)

@@ -65,6 +65,8 @@ def missing_right_text(operation: str, resource: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class SourceTopics:
+    """The topics of the source, and the error codes of those that it did not describe."""
+
     cluster_id: str
     found: dict[str, TopicDescription] = field(default_factory=dict)
     """The topics, by name. Before Kafka 2.8, their ids are nil."""
@@ -160,21 +162,22 @@ class Source:
         isolation: IsolationLevel = IsolationLevel.READ_UNCOMMITTED,
     ) -> dict[TopicPartition, int]:
         """Return the start or end offsets of all `partitions`."""
-        wanted = dict.fromkeys(partitions, spec)
+        spec_by_partition = dict.fromkeys(partitions, spec)
 
         def read(cluster: Cluster) -> dict[TopicPartition, int]:
-            read_topics(cluster, {name for name, _ in wanted})
+            read_topics(cluster, {name for name, _ in spec_by_partition})
             cluster.stale = False  # saves a second request for the same leaders
-            found = {}
-            for key, listed in list_offsets(cluster, wanted, isolation).items():
+            offset_by_partition = {}
+            for key, listed in list_offsets(cluster, spec_by_partition, isolation).items():
                 if listed.offset is None:
                     raise protocol_error(ErrorCode.OFFSET_NOT_AVAILABLE, f"topic '{key[0]}'")
-                found[key] = listed.offset
-            return found
+                offset_by_partition[key] = listed.offset
+            return offset_by_partition
 
         return await self.call(read)
 
     def _run(self, function: Callable[[Cluster], T]) -> T:
+        """Run `function` in the thread, and convert the client's errors to SourceError."""
         try:
             if self._cluster is None:
                 self._cluster = _SourceCluster(self._link, self._options())
@@ -289,9 +292,11 @@ class _SourceCluster(Cluster):
         The next call would otherwise fail, and report a difference although the source is back. No
         request is in flight between calls, so a readable connection has ended.
         """
-        known = [self._control, *self._connections.values()]
+        connections = [self._control, *self._connections.values()]
         idle = [
-            connection for connection in known if connection is not None and not connection.closed
+            connection
+            for connection in connections
+            if connection is not None and not connection.closed
         ]
         if not idle:
             return
@@ -330,18 +335,19 @@ class _SourceCluster(Cluster):
             self.metadata([])
 
     def _connect(self, address: Address, step_ms: int) -> Connection:
+        """Connect to a broker. Refuse it if it is too old or belongs to another cluster."""
         connection = super()._connect(address, step_ms)
         try:
             if connection.version_of(ApiKey.FETCH) < _FETCH_VERSION_MIN:
                 raise UnsupportedApiError(f"the broker at {address} is older than Kafka 2.1")
             request = MetadataRequest([], allow_auto_topic_creation=False)
-            found = connection.request(ApiKey.METADATA, request, MetadataResponse).cluster_id
-            if self._cluster_id and found != self._cluster_id:
+            its_id = connection.request(ApiKey.METADATA, request, MetadataResponse).cluster_id
+            if self._cluster_id and its_id != self._cluster_id:
                 self.brokers = {}
                 self._witnesses.note_failure(address)
                 raise SourceError(
                     ErrorCode.INCONSISTENT_CLUSTER_ID,
-                    f"the broker at {address} belongs to cluster {found}, but the link follows "
+                    f"the broker at {address} belongs to cluster {its_id}, but the link follows "
                     f"cluster {self._cluster_id}; correct the address with 'ottla mirror update'",
                 )
         except BaseException:

@@ -106,11 +106,11 @@ class Sockets:
 
         `seconds` counts from the first byte, so a round trip or a long poll does not matter.
         """
-        fitting = int(
+        fitting_bytes = int(
             size / max(seconds / SLOW_RESPONSE_SECONDS, 1 / _FETCH_SIZE_GROWTH_FACTOR_MAX)
         )
-        if seconds > SLOW_RESPONSE_SECONDS or fitting > self.response_bytes:
-            self.response_bytes = max(fitting, RESPONSE_BYTES_MIN)
+        if seconds > SLOW_RESPONSE_SECONDS or fitting_bytes > self.response_bytes:
+            self.response_bytes = max(fitting_bytes, RESPONSE_BYTES_MIN)
 
     def check_open(self) -> None:
         if self.is_closed:
@@ -138,6 +138,11 @@ class Sockets:
 
 
 class ReadOnlyNetwork(SocketNetwork):
+    """Opens read-only connections.
+
+    While slow responses occupy the network, it retries a connection that timed out.
+    """
+
     def __init__(self, context: ssl.SSLContext | None, sockets: Sockets) -> None:
         super().__init__(context)
         self._sockets = sockets
@@ -203,6 +208,9 @@ class _ReadOnlyTransport(SocketTransport):
         return data
 
     def _retry_while_link_busy(self, operation: Callable[[], T]) -> T:
+        """Run a socket operation, and repeat it after a timeout while the link receives a slow
+        response.
+        """
         waited_ms = 0
         while True:
             try:
@@ -216,6 +224,7 @@ class _ReadOnlyTransport(SocketTransport):
 
 
 def _is_read_only(frame: bytes | bytearray) -> bool:
+    """Return whether the encoded request cannot change the source."""
     key, version = _KEY_AND_VERSION.unpack_from(frame)
     if key in _READ_ONLY_APIS:
         return True

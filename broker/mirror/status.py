@@ -68,6 +68,7 @@ def partition_status(report: CopyReport, since_timestamp_ms: int) -> TopicStatus
 
 
 def _lag_records(report: CopyReport) -> int | None:
+    """Return how many offsets the copy lacks, or None if that is unknown."""
     start, end, age_ms = report.source_start, report.source_end, report.contact_age_ms
     if start is None or end is None or age_ms is None or report.problem:
         return None
@@ -105,6 +106,7 @@ def topic_status(
 ) -> TopicStatus:
     """Return a topic's status from the metadata (`stored`) and the leaders' reports (`parts`)."""
     if stored.state == STOPPED:
+        # The commands in the stored reason lack the names of the link and the topic.
         choice = f"{link} --topic {stored.name}"
         reason = stored.reason.replace("NAME --topic TOPIC", choice)
         reason = reason.replace("mirror reverse'", f"mirror reverse {link}'")
@@ -120,10 +122,10 @@ def topic_status(
             return stored
         reason = "not every partition has a leader here that reports"
         return replace(stored, reason=reason, remedy="if that lasts, run 'ottla doctor'")
-    found = sum_statuses(parts)
+    summed = sum_statuses(parts)
     if is_paused or stored.state != MIRRORING:
-        return replace(stored, lag_ms=found.lag_ms or None)
-    return replace(found, reason=stored.reason or found.reason)
+        return replace(stored, lag_ms=summed.lag_ms or None)
+    return replace(summed, reason=stored.reason or summed.reason)
 
 
 def with_differences(
@@ -144,6 +146,7 @@ def with_differences(
 def _copy_differences(
     copies: Sequence[TopicStatus], reported_problems: Collection[str], schemas_topic: str
 ) -> Iterator[Difference]:
+    """Yield the differences for the copies that fail or lag."""
     failing, lagging_by_kind = (
         defaultdict(list),
         {kind: Differences(kind) for kind in (RECORDS, SCHEMAS)},
@@ -159,8 +162,8 @@ def _copy_differences(
         yield Difference(
             kind=kind, severity=PROBLEM, text=text, remedy=remedy, names=tuple(names[:NAMES_MAX])
         )
-    for found in lagging_by_kind.values():
-        yield from found
+    for lagging in lagging_by_kind.values():
+        yield from lagging
 
 
 def concerns_topics(difference: Difference, topics: Collection[str]) -> bool:
@@ -268,6 +271,7 @@ def not_running_problem(name: str) -> Problem:
 
 
 def unhealthy_topics(status: LinkStatus) -> list[str]:
+    """Return the copies that are not stopped, but have an unknown lag or report an error."""
     return [
         copy.name
         for copy in status.copies

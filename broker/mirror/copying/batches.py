@@ -54,7 +54,9 @@ _MIRRORED_BIT_POSITION: Final = _PRODUCER_ID_POSITION + 1
 _PRODUCER_ID: Final = Struct(">q")
 _CRC: Final = Struct(">I")
 _HEADER_FIELDS: Final = Struct(">qiibI2xi16xq6xi")
+"""Base offset, length, leader epoch, magic, CRC, last offset delta, producer id, record count."""
 _EPOCH_TO_CRC: Final = Struct(">ibI")
+"""The adjacent header fields leader epoch, magic and CRC."""
 
 
 class CannotCopy(Exception):
@@ -159,22 +161,24 @@ def _add_batches_fast(
     offset, source_epoch = piece.end_offset, piece.source_leader_epoch
     start = batch_count = record_count = 0
     while batch_count < APPEND_BATCHES_MAX and start + HEADER_SIZE <= size:
-        base, length, epoch, magic, crc, delta, producer, count = unpack(data, start)
-        end, covered = start + LENGTH_OVERHEAD + length, start + ATTRIBUTES_POSITION
+        base_offset, length, epoch, magic, crc, last_offset_delta, producer_id, count = unpack(
+            data, start
+        )
+        end, crc_start = start + LENGTH_OVERHEAD + length, start + ATTRIBUTES_POSITION
         if not (
             magic == MAGIC
             and start + HEADER_SIZE <= end <= size
-            and offset == base <= base + delta < source_end
-            and producer < MIRRORED_ID_MIN
-            and crc == crc32c(data[covered:end])
+            and offset == base_offset <= base_offset + last_offset_delta < source_end
+            and producer_id < MIRRORED_ID_MIN
+            and crc == crc32c(data[crc_start:end])
         ):
             break
         out += data[start:end]
-        if producer >= 0:
+        if producer_id >= 0:
             out[start + _MIRRORED_BIT_POSITION] = 1
-            crc = crc32c(out[covered:])
+            crc = crc32c(out[crc_start:])
         _EPOCH_TO_CRC.pack_into(out, start + LENGTH_OVERHEAD, leader_epoch, magic, crc)
-        start, offset, source_epoch = end, base + delta + 1, epoch
+        start, offset, source_epoch = end, base_offset + last_offset_delta + 1, epoch
         batch_count += 1
         record_count += count
     piece.end_offset, piece.source_leader_epoch = offset, source_epoch
@@ -189,6 +193,10 @@ def _add_batch(
     leader_epoch: int,
     open_ids: Container[int],
 ) -> None:
+    """Add one batch to the piece, with the local leader epoch and producer id.
+
+    Fill any gap before it.
+    """
     out, base_offset = piece.batches, header.base_offset
     if header.size > BATCH_BYTES_MAX:
         raise CannotCopy(

@@ -49,12 +49,13 @@ class _Batch:
 
     @property
     def content(self) -> tuple[int, int, int, bytes]:
+        """The attributes, the timestamps and the undecoded records."""
         header, records = self.header, self.data[HEADER_SIZE:].tobytes()
         return header.attributes, header.base_timestamp, header.max_timestamp, records
 
     def records(self, offsets: range) -> dict[int, Record]:
-        found = iter_records(self.data, 0, self.header)
-        return {record.offset: record for record in found if record.offset in offsets}
+        all_records = iter_records(self.data, 0, self.header)
+        return {record.offset: record for record in all_records if record.offset in offsets}
 
 
 def compare(
@@ -67,8 +68,9 @@ def compare(
     """
     source_batches, source_end = _nonempty_batches(source, start_offset, end_offset)
     copy_batches, copy_end = _nonempty_batches(copy, start_offset, end_offset)
-    offsets, equal = range(start_offset, min(end_offset, source_end, copy_end)), 0
+    offsets, equal_count = range(start_offset, min(end_offset, source_end, copy_end)), 0
     while source_batches or copy_batches:
+        # The sides that have batches left. The side whose next batch starts lower comes first.
         sides = sorted(
             filter(None, (source_batches, copy_batches)),
             key=lambda side: side[0].header.base_offset,
@@ -78,12 +80,12 @@ def compare(
             break
         if len(sides) == 2 and sides[1][0].header.base_offset < first.header.next_offset:
             count, difference = _compare_pair(first, sides[1].popleft(), offsets, is_compacted)
-            equal += count
+            equal_count += count
         else:
             difference = None if is_compacted else min(first.records(offsets), default=None)
         if difference is not None:
-            return Comparison(offsets.stop, equal, difference)
-    return Comparison(offsets.stop, equal)
+            return Comparison(offsets.stop, equal_count, difference)
+    return Comparison(offsets.stop, equal_count)
 
 
 def _nonempty_batches(

@@ -63,9 +63,11 @@ class Copier:
         """Return a report for each partition that this broker leads, unless its topic is
         promoted.
         """
-        arriving = slow_response_bytes(link)
+        arriving_bytes = slow_response_bytes(link)
         return [
-            copy.report(arriving) for copy in self._copies_of_link(link) if copy.partition.is_leader
+            copy.report(arriving_bytes)
+            for copy in self._copies_of_link(link)
+            if copy.partition.is_leader
         ]
 
     async def confirm(self, link: str) -> str:
@@ -113,23 +115,25 @@ class Copier:
         return topic.state is MirrorState.MIRRORING and not link.is_paused
 
     def _update_copy(self, partition: Partition) -> None:
+        """Create, keep or end the partition's copy, to match its leadership and the metadata."""
         state, topic = self._context.state, None
         if partition.is_leader and state.is_mirrored(partition.topic_id):
             topic = state.mirrored_topics[partition.topic_id]
         if partition in self._copies:
-            copy, before = self._copies.pop(partition)
-            if topic is not None and _source_identity(topic) == _source_identity(before):
-                if topic.revision != before.revision:
+            copy, previous_topic = self._copies.pop(partition)
+            if topic is not None and _source_identity(topic) == _source_identity(previous_topic):
+                # The topic's mirror state has changed in the metadata.
+                if topic.revision != previous_topic.revision:
                     # If the reason still applies, the next response sets it again.
                     copy.stop_reason = ""
                     if (
-                        MISSED_TOMBSTONES_TEXT in before.reason
+                        MISSED_TOMBSTONES_TEXT in previous_topic.reason
                         and topic.state is MirrorState.MIRRORING
                     ):
                         copy.lag.begin_first_pass(self._context.clock.now_ms())
                 self._copies[partition] = copy, topic
                 return
-            self._ended_copies_bytes[before.link] += copy.copied_bytes
+            self._ended_copies_bytes[previous_topic.link] += copy.copied_bytes
             copy.interrupt()
         if topic is not None:
             may_copy = partial(self._may_copy, topic.topic_id, topic.link)
@@ -138,18 +142,21 @@ class Copier:
             self._copies[partition] = copy, topic
 
     def _assign_to_routers(self, group: asyncio.TaskGroup) -> None:
+        """Give each link's router the copies that may run, and start or cancel routers
+        as needed.
+        """
         state = self._context.state
-        wanted: defaultdict[str, dict[PartitionCopy, bytes]] = defaultdict(dict)
+        copies_by_link: defaultdict[str, dict[PartitionCopy, bytes]] = defaultdict(dict)
         for copy, topic in self._copies.values():
             if copy.may_copy():
-                wanted[topic.link][copy] = topic.source_topic_id
+                copies_by_link[topic.link][copy] = topic.source_topic_id
         for name, (router, task) in [*self._routers.items()]:
-            if name not in wanted or not router.source.fits(state.mirror_links[name]):
+            if name not in copies_by_link or not router.source.fits(state.mirror_links[name]):
                 task.cancel()
                 del self._routers[name]
         for name in self._ended_copies_bytes.keys() - state.mirror_links.keys():
             del self._ended_copies_bytes[name]
-        for name, copies in wanted.items():
+        for name, copies in copies_by_link.items():
             link = state.mirror_links[name]
             if name not in self._routers:
                 router = Router(partial(self._open_source, link), self._context.clock)
@@ -184,6 +191,7 @@ class Copier:
                     await step()
 
     def _forget_if_done(self, partition: Partition) -> None:
+        """Remove the partition from `_due_partitions` if no work is left for it."""
         if partition in self._copies:
             copy, topic = self._copies[partition]
             if copy.starts_below_source or (
@@ -213,6 +221,7 @@ class Copier:
             logger.error("the mirror of topic '%s' stops: %s", name, topic.reason)
 
     async def _advance_start_offsets(self) -> None:
+        """Delete from the due copies the records that the source has deleted."""
         metadata_start_offsets: dict[tuple[Uuid, int], int] = {}
 
         def follow(copy: PartitionCopy) -> None:
@@ -234,4 +243,5 @@ class Copier:
 
 
 def _source_identity(topic: MirroredTopic) -> tuple[str, bytes, int]:
+    """Return the fields whose change requires a new `PartitionCopy`."""
     return topic.link, topic.source_topic_id, topic.since_timestamp_ms

@@ -96,8 +96,8 @@ class _Phase(Enum):
 class Cursor:
     """The position of one partition's copy in the source.
 
-    In each method, `copy` is the span of the local log and `offset` is the fetched offset. The
-    `on_…` methods raise CannotCopy.
+    In each method, `copy` is the offset range of the local log and `offset` is the fetched offset.
+    The `on_…` methods raise CannotCopy.
     """
 
     def __init__(self) -> None:
@@ -126,6 +126,7 @@ class Cursor:
         self._empty_since_ms: int | None = None
 
     def fetch_offset(self, copy: OffsetRange) -> int:
+        """Return the offset for the next Fetch request."""
         if self._phase is _Phase.PROBING_GAP and self.source is not None:
             return self.source.end - 1
         if copy.start == copy.end:
@@ -136,6 +137,7 @@ class Cursor:
         return min(max(offset, copy.start, self._source_start), copy.end)
 
     def last_fetched_epoch(self, copy: OffsetRange, offset: int) -> int:
+        """Return the leader epoch for step 3 of the comparison, or -1 if the fetch needs none."""
         end_offset, leader_epoch = self._last_batch
         return leader_epoch if not self.is_verified and offset == copy.end == end_offset else -1
 
@@ -148,6 +150,7 @@ class Cursor:
             self._source_empty_ms = now_ms
 
     def on_diverging(self, copy: OffsetRange, epoch_end_offset: int) -> None:
+        """Handle a diverging epoch, which ends at `epoch_end_offset` in the source."""
         if epoch_end_offset < copy.end:
             raise CannotCopy(
                 f"the source was truncated to offset {epoch_end_offset}, and the copy ends at "
@@ -158,6 +161,7 @@ class Cursor:
     def on_out_of_range(
         self, copy: OffsetRange, offset: int, source_start: int, now_ms: int
     ) -> Action:
+        """Decide what to do after the source has returned OFFSET_OUT_OF_RANGE."""
         self.on_interrupted()
         self._source_start = source_start
         if self.source is not None and self.deleted_below <= offset < source_start:
@@ -197,7 +201,7 @@ class Cursor:
             source = OffsetRange(self._lost_offsets.end, source.end)
         else:
             self._lost_offsets = None
-        before, self.source, self._source_start = self.source, source, source.start
+        previous_source, self.source, self._source_start = self.source, source, source.start
         if not source.end:
             self._source_empty_ms = now_ms
         if max(offset, source.end) >= copy.end:
@@ -215,7 +219,7 @@ class Cursor:
             if first_offset is not None or not had_room:
                 return _wait_for_records(copy.end)
             self._empty_since_ms = None
-            if source != before:
+            if source != previous_source:
                 return None
             return (
                 self._skip_to_start(copy, source.start, now_ms)
@@ -236,6 +240,7 @@ class Cursor:
         return action
 
     def on_compared(self, copy: OffsetRange, comparison: Comparison) -> None:
+        """Continue the comparison, extend it to earlier offsets, or begin to copy."""
         if comparison.difference is not None:
             raise CannotCopy(
                 f"the source has other records at offset {comparison.difference}: it was truncated "
@@ -254,6 +259,10 @@ class Cursor:
             self._compared_end = self._compared_range.start
 
     def _skip_to_start(self, copy: OffsetRange, offset: int, now_ms: int) -> Append:
+        """Let a new, empty copy begin at `offset`.
+
+        Raises CannotCopy if the copy has missed records.
+        """
         seen_ms = self._source_empty_ms
         if copy.end or (seen_ms is not None and now_ms - seen_ms > EMPTY_SOURCE_AGE_MS_MAX):
             raise _deleted_before_copy_error(copy, self._source_start)

@@ -79,6 +79,7 @@ _QUOTA_WAIT_MS_MAX: Final = 30_000
 _LAST_EPOCH_VERSION: Final = 12
 _TOPIC_ID_VERSION: Final = 13
 _PARTITIONS_PER_TURN: Final = 100
+"""How many partitions of a response are applied before other tasks may run."""
 
 
 class Route(NamedTuple):
@@ -102,6 +103,10 @@ class LinkLimits:
 
     @property
     def response_bytes(self) -> int:
+        """The size limit of one response.
+
+        It is at most a quarter of a second of the fetcher's rate.
+        """
         by_rate = self.throttle.bytes_per_second // (4 * self.fetcher_count)
         return max(1, min(RESPONSE_BYTES_MAX, self.bytes_per_fetcher, by_rate))
 
@@ -111,6 +116,7 @@ class _PartitionFetch(NamedTuple):
 
     copy: PartitionCopy
     topic: tuple[str, bytes]
+    """The topic's name, and its id at the source."""
     request: FetchPartition
 
     @property
@@ -124,6 +130,7 @@ class _PartitionFetch(NamedTuple):
 
 
 def source_problem(code: int, topic: str) -> str:
+    """Return the sentence that the link's status shows for an error code of the source."""
     if code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
         return missing_right_text("Read", f"topic '{topic}'")
     return "at the source, " + sentence(protocol_error(code, f"topic '{topic}'"))
@@ -189,10 +196,10 @@ class Fetcher:
             return min(wait_ms, WAIT_MS_MAX)
         # A request costs both sides time for each partition, so small responses are spaced out.
         interval_ms = min(5 + len(self.routes) // 5, WAIT_MS_MAX)
-        recent = sum(
+        uncommitted_bytes = sum(
             copy.uncommitted_bytes(began_ms - APPEND_COUNTS_AS_BUFFERED_MS) for copy in self.routes
         )
-        if recent >= limits.bytes_per_fetcher:
+        if uncommitted_bytes >= limits.bytes_per_fetcher:
             return interval_ms / 4
         self._idle_period = IdlePeriod(began_ms)
         fetches, is_urgent = await self._select_partitions(began_ms)
@@ -207,25 +214,27 @@ class Fetcher:
             request.max_wait_ms = TIERED_WAIT_MS
         responses, quota_ms = await self._source.call(self._send_full_fetch, fetches, request)
         self._idle_period.confirmed_ms = self._clock.now_ms()
-        size = await self._apply_response(fetches, responses, bytes_max, is_throttled=quota_ms > 0)
+        received_bytes = await self._apply_response(
+            fetches, responses, bytes_max, is_throttled=quota_ms > 0
+        )
         self._was_idle = (
-            not (size or quota_ms or is_urgent)
+            not (received_bytes or quota_ms or is_urgent)
             and len(responses) == len(self.routes)
             and all(copy.is_complete for copy in self.routes)
         )
         if self._was_idle and self._session_id and not self._idle_period.is_over:
             quota_ms = await self._wait_for_change(poll_ms)
-        left_ms = 0
-        if size < COMPARISON_READ_BYTES:
+        remaining_interval_ms = 0
+        if received_bytes < COMPARISON_READ_BYTES:
             if not (is_urgent or any(fetch.is_time_critical for fetch in fetches)):
                 interval_ms = max(interval_ms, STEADY_INTERVAL_MS)
-            left_ms, self._next_all_partitions_fetch_ms = (
+            remaining_interval_ms, self._next_all_partitions_fetch_ms = (
                 began_ms + interval_ms - self._clock.now_ms(),
                 began_ms,
             )
         elif self._next_all_partitions_fetch_ms == began_ms:  # this request named all partitions
             self._next_all_partitions_fetch_ms = self._clock.now_ms() + WAIT_MS_MAX
-        return max(0, left_ms, min(quota_ms, _QUOTA_WAIT_MS_MAX))
+        return max(0, remaining_interval_ms, min(quota_ms, _QUOTA_WAIT_MS_MAX))
 
     async def _wait_for_change(self, poll_ms: int) -> int:
         """Poll the session until something changes.
@@ -280,6 +289,10 @@ class Fetcher:
         *,
         is_throttled: bool,
     ) -> int:
+        """Pass each partition's data to its copy.
+
+        Return the size of all received batches, in bytes.
+        """
         size = 0
         for number, (copy, (name, _), request) in enumerate(fetches, 1):
             if number % _PARTITIONS_PER_TURN == 0:
@@ -299,8 +312,9 @@ class Fetcher:
             if records := fetched.data:
                 size += len(records)
                 self._limits.throttle.take(len(records), self._clock.now_ms())
-                first_size = LENGTH_OVERHEAD + int.from_bytes(records[8:LENGTH_OVERHEAD])
-                if first_size <= len(records) and copy in self.routes:
+                first_batch_bytes = LENGTH_OVERHEAD + int.from_bytes(records[8:LENGTH_OVERHEAD])
+                # A partition that has received a whole batch moves to the end of `routes`.
+                if first_batch_bytes <= len(records) and copy in self.routes:
                     self.routes[copy] = self.routes.pop(copy)
             await copy.apply(request, fetched)
         return size
@@ -319,11 +333,11 @@ class Fetcher:
 
         The caller stores it again after a successful exchange.
         """
-        before, self._connection = self._connection, None
+        previous, self._connection = self._connection, None
         connection = cluster.connection(self._broker_id)
         # The source may have restarted. The error makes every partition compare its log with the
         # source again.
-        if before is not None and before is not connection:
+        if previous is not None and previous is not connection:
             raise ConnectionLostError(f"the connection to {connection.address} was lost")
         return connection
 

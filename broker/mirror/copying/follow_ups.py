@@ -1,8 +1,8 @@
 """Adds missing log start offsets and diverging epochs to a source's Fetch response.
 
 The *source* is the cluster that is mirrored. Each function sends it one more request, and writes
-the results into `found`, the partitions of the Fetch response. `fetch_topics` are the topics of the
-Fetch request. The functions block, and run in the thread of the `Source` client.
+the results into `responses`, the partitions of the Fetch response. `fetch_topics` are the topics of
+the Fetch request. The functions block, and run in the thread of the `Source` client.
 """
 
 from __future__ import annotations
@@ -34,15 +34,16 @@ PartitionResponses: TypeAlias = Mapping[TopicPartition, PartitionData]
 
 
 def add_log_start_offsets(
-    connection: Connection, fetch_topics: Sequence[FetchTopic], found: PartitionResponses
+    connection: Connection, fetch_topics: Sequence[FetchTopic], responses: PartitionResponses
 ) -> None:
     """Add the log start offset, which a response with OFFSET_OUT_OF_RANGE does not report."""
     topics: dict[str, ListOffsetsTopic] = {}
     refused: dict[TopicPartition, PartitionData] = {}
     for name, requested in _partitions_with_code(
-        ErrorCode.OFFSET_OUT_OF_RANGE, fetch_topics, found
+        ErrorCode.OFFSET_OUT_OF_RANGE, fetch_topics, responses
     ):
-        refused[name, requested.partition] = found[name, requested.partition]
+        refused[name, requested.partition] = responses[name, requested.partition]
+        # This code remains if ListOffsets reports neither an offset nor an error.
         refused[name, requested.partition].error_code = ErrorCode.OFFSET_NOT_AVAILABLE
         topics.setdefault(name, ListOffsetsTopic(name)).partitions.append(
             ListOffsetsPartition(
@@ -61,7 +62,7 @@ def add_log_start_offsets(
 
 
 def add_diverging_epochs(
-    connection: Connection, fetch_topics: Sequence[FetchTopic], found: PartitionResponses
+    connection: Connection, fetch_topics: Sequence[FetchTopic], responses: PartitionResponses
 ) -> None:
     """Add the diverging epochs, which Fetch does not report before Kafka 2.7.
 
@@ -71,7 +72,7 @@ def add_diverging_epochs(
     key = ApiKey.OFFSET_FOR_LEADER_EPOCH
     topics: dict[str, OffsetForLeaderTopic] = {}
     offsets: dict[TopicPartition, int] = {}
-    for name, requested in _partitions_with_code(ErrorCode.NONE, fetch_topics, found):
+    for name, requested in _partitions_with_code(ErrorCode.NONE, fetch_topics, responses):
         if requested.last_fetched_epoch >= 0:
             offsets[name, requested.partition] = requested.fetch_offset
             topics.setdefault(name, OffsetForLeaderTopic(name)).partitions.append(
@@ -89,16 +90,18 @@ def add_diverging_epochs(
             partition = topic.topic, end.partition
             if partition not in offsets or end.error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
                 continue
-            found[partition].error_code = end.error_code
+            responses[partition].error_code = end.error_code
             if 0 <= end.end_offset < offsets[partition]:
-                found[partition].diverging_epoch = EpochEndOffset(end.leader_epoch, end.end_offset)
+                responses[partition].diverging_epoch = EpochEndOffset(
+                    end.leader_epoch, end.end_offset
+                )
 
 
 def _partitions_with_code(
-    code: ErrorCode, fetch_topics: Sequence[FetchTopic], found: PartitionResponses
+    code: ErrorCode, fetch_topics: Sequence[FetchTopic], responses: PartitionResponses
 ) -> Iterator[tuple[str, FetchPartition]]:
     for topic in fetch_topics:
         for partition in topic.partitions:
-            data = found.get((topic.topic, partition.partition))
+            data = responses.get((topic.topic, partition.partition))
             if data is not None and data.error_code == code:
                 yield topic.topic, partition

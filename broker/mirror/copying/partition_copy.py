@@ -88,11 +88,13 @@ class CopyReport:
     complete_timestamp_ms: int
     """When the copy last had all that the source had. A new leader estimates it."""
     contact_age_ms: int | None
+    """The time since the source's last response, or None before the first one."""
     is_verified: bool
     """Whether the log was found to match the source since the last election or lost connection."""
     open_transactions: int
     copied_bytes: int
     problem: str
+    """Why the partition does not advance, or ""."""
     arriving_bytes: int = 0
     """A count that changes while this broker receives a response for the link for over a second."""
 
@@ -108,6 +110,7 @@ class FetchedPartition:
     is_out_of_range: bool = False
     """Whether the source refused the fetch offset. If so, only the source's start is known."""
     diverging_offset: int | None = None
+    """The end offset of the diverging epoch, if the source reported one."""
     is_crowded_out: bool = False
     """Whether earlier partitions left less space in the response than this partition requested."""
 
@@ -184,6 +187,9 @@ class PartitionCopy:
 
     @property
     def starts_below_source(self) -> bool:
+        """Whether the copy must raise its log start offset, because the source has
+        deleted records.
+        """
         partition = self.partition
         if not (self.is_verified and partition.is_leader):
             return False
@@ -216,6 +222,7 @@ class PartitionCopy:
         self.cursor.on_interrupted()
 
     def stop(self, reason: str) -> None:
+        """Stop copying, and call `on_due` so that the reason is stored in the metadata."""
         self.interrupt()
         self.stop_reason = f"partition {self.partition.index}: {reason}"
         self._on_due(self.partition)
@@ -236,7 +243,7 @@ class PartitionCopy:
         return is_writer_behind or self.uncommitted_bytes() >= UNCOMMITTED_BYTES_MAX
 
     def is_due(self, now_ms: int) -> bool:
-        """Return whether the partition can use a response.
+        """Return whether the partition should be part of the next fetch.
 
         A full disk or too few in-sync replicas also interrupt the copy.
         """
@@ -289,6 +296,7 @@ class PartitionCopy:
         )
 
     async def apply(self, request: FetchPartition, fetched: FetchedPartition) -> None:
+        """Compare or append the response to `request`. An error makes the copy retry or stop."""
         if not self.is_request_current(request):
             return
         self._contact_ms = now_ms = self._clock.now_ms()
@@ -400,10 +408,12 @@ class PartitionCopy:
     async def _compare(self, request: FetchPartition, data: memoryview) -> None:
         offset, end_offset = request.fetch_offset, self._end_offset
         comparison = Comparison(end_offset, 0)
-        if local := await read_local(self.partition, offset, COMPARISON_READ_BYTES, wait_ms_max=0):
+        if local_batches := await read_local(
+            self.partition, offset, COMPARISON_READ_BYTES, wait_ms_max=0
+        ):
             # Any topic may have been compacted in the past, and each replica differently.
             comparison = await asyncio.to_thread(
-                compare, data, local, offset, end_offset, is_compacted=True
+                compare, data, local_batches, offset, end_offset, is_compacted=True
             )
         if comparison.end_offset == offset:
             raise DecodeError(f"no batch continues offset {offset}")
@@ -411,6 +421,7 @@ class PartitionCopy:
             self.cursor.on_compared(self._local_offset_range, comparison)
 
     async def _copy(self, request: FetchPartition, fetched: FetchedPartition) -> None:
+        """Append the fetched batches in pieces, and yield to the event loop after each piece."""
         data, began_offset = fetched.data, self._end_offset
         while first_offset(data) is not None and self.is_request_current(request):
             piece = convert_batches(
@@ -437,6 +448,7 @@ class PartitionCopy:
         )
 
     def _append(self, piece: CopiedBatches) -> None:
+        """Append converted batches. Raises CannotCopy if the copy may have missed tombstones."""
         config, now_ms = self.partition.usable_log.config, self._clock.now_ms()
         if (
             config.compacts
@@ -470,18 +482,18 @@ async def read_local(
 
     Raises the same errors as `Partition.read`.
     """
-    found = await run_lookup(
+    log_slice = await run_lookup(
         lambda: partition.read(
             offset, bytes_max, committed_only=False, at_least_one=True, to_log_end=True
         ),
         wait_ms_max,
     )
-    if found is None:
+    if log_slice is None:
         return b""
     try:
-        return await asyncio.to_thread(found.read)
+        return await asyncio.to_thread(log_slice.read)
     except OSError as error:
-        partition.fail_reading(found, error)
+        partition.fail_reading(log_slice, error)
 
 
 def _newest_timestamp_ms(partition: Partition) -> int:

@@ -96,12 +96,13 @@ class Router:
         except SourceError as error:
             self._confirmation_error = error.message
             return
-        self._confirmation_error, before = "", {*self._fetchers}
+        self._confirmation_error, previous_broker_ids = "", {*self._fetchers}
         await for_each(copies, partial(self._route, topics))
-        if self._fetchers.keys() - before:
+        if self._fetchers.keys() - previous_broker_ids:
             self._is_stale.set()  # `run` starts the new fetchers
 
     async def _refresh(self) -> bool:
+        """Read the source's metadata and update the routes. Return whether the source responded."""
         copies = [*self._copies]
         try:
             topics = await self.source.topics({copy.partition.topic for copy in copies})
@@ -115,11 +116,15 @@ class Router:
         return True
 
     def _route(self, topics: SourceTopics, copy: PartitionCopy) -> None:
+        """Assign the copy to the fetcher of its leader at the source, or suspend or stop
+        the copy.
+        """
         if (source_topic_id := self._copies.get(copy)) is None:
             return
         name, index = copy.partition.topic, copy.partition.index
         topic = topics.found.get(name)
         ids = {source_topic_id, topic.topic_id} if topic else set()
+        # The two topic ids differ, and neither is empty or all zeros.
         if len(ids) == 2 and all(map(any, ids)):
             self._remove(copy)
             copy.stop(

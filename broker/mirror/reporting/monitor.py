@@ -51,6 +51,7 @@ COLLECT_INTERVAL_MS_MAX: Final = 15_000
 """The longest interval for a large link without lag. `status` always collects fresh data."""
 LEADER_CALL_MS_MAX: Final = 3_000
 UNHEALTHY_GRACE_MS: Final = 15_000
+"""How long a link may be unhealthy before a passing fault counts as a problem."""
 _LINK_STATUS_CALL: Final = "status.link"
 _LEADER_STATUS_CALL: Final = "status.leader"
 _CONFIRM_CALL: Final = "status.confirm"
@@ -88,29 +89,31 @@ class Monitor:
     async def run(self, name: str) -> None:
         """Collect the link's status and problems until cancelled."""
         clock = self._context.clock
-        healthy_ms = run_ms = clock.now_ms()
+        last_healthy_ms = last_synced_ms = clock.now_ms()
         try:
             while True:
-                is_lasting = clock.now_ms() - healthy_ms > UNHEALTHY_GRACE_MS
+                is_lasting = clock.now_ms() - last_healthy_ms > UNHEALTHY_GRACE_MS
                 try:
-                    found = self.latest[name] = await run_coroutine(self._collect(name))
-                    if not (found.problems or status.unhealthy_topics(found)):
-                        healthy_ms = clock.now_ms() + _collect_interval_ms(found) - INTERVAL_MS
-                    if not found.is_syncing:
-                        run_ms = clock.now_ms()
+                    link_status = self.latest[name] = await run_coroutine(self._collect(name))
+                    if not (link_status.problems or status.unhealthy_topics(link_status)):
+                        last_healthy_ms = (
+                            clock.now_ms() + _collect_interval_ms(link_status) - INTERVAL_MS
+                        )
+                    if not link_status.is_syncing:
+                        last_synced_ms = clock.now_ms()
                     error = self._runners.of(name).error
-                    self._problems[name] = [*status.link_problems(found, error, is_lasting)]
-                    self._problems[name] += self._denied_writes(found)
+                    self._problems[name] = [*status.link_problems(link_status, error, is_lasting)]
+                    self._problems[name] += self._denied_writes(link_status)
                 except ProtocolError:  # the link starts or ends, or its runner has failed
                     self.latest.pop(name, None)
-                    if clock.now_ms() - run_ms > UNHEALTHY_GRACE_MS:
+                    if clock.now_ms() - last_synced_ms > UNHEALTHY_GRACE_MS:
                         self._problems[name] = [status.not_running_problem(name)]
                 await asyncio.sleep(_collect_interval_ms(self.latest.get(name)) / 1000)
         finally:
             self.latest.pop(name, None)
             self._problems.pop(name, None)
 
-    def _denied_writes(self, found: LinkStatus) -> Iterator[Problem]:
+    def _denied_writes(self, link_status: LinkStatus) -> Iterator[Problem]:
         """Yield a problem if an ACL that only this cluster has denies all users writing to the
         copies.
 
@@ -119,66 +122,80 @@ class Monitor:
         """
         denied_locally = {
             name
-            for difference in found.differences
+            for difference in link_status.differences
             if difference.text.startswith(DENIED_ONLY_HERE_TEXT)
             for name in difference.names
         }
-        if not denied_locally and (found.link.syncs_rights or not self._context.has_authorizer):
+        if not denied_locally and (
+            link_status.link.syncs_rights or not self._context.has_authorizer
+        ):
             return
         denials = filter(stops_all_writes, self._context.state.acls)
         local_denials = [
-            acl for acl in denials if acl.name in denied_locally or not found.link.syncs_rights
+            acl
+            for acl in denials
+            if acl.name in denied_locally or not link_status.link.syncs_rights
         ]
-        if denial := write_denial(local_denials, sorted(copy.name for copy in found.copies)):
-            cause = f"producers would fail after a switch of the mirror '{found.link.name}'"
+        if denial := write_denial(local_denials, sorted(copy.name for copy in link_status.copies)):
+            cause = f"producers would fail after a switch of the mirror '{link_status.link.name}'"
             yield Problem.with_steps(ProblemKind.MIRROR_BEHIND, f"{cause}: {denial[0]}", denial[1])
 
     async def _respond(self, call: AdminCall) -> LinkStatus:
-        wanted = call.arguments(Selection)
-        self._context.link(wanted.name)
-        parsed = await self._context.call_runner(_LINK_STATUS_CALL, wanted.name)
+        """Serve `ottla mirror status`: ask the runner, and keep the requested topics that the user
+        may see.
+        """
+        selection = call.arguments(Selection)
+        self._context.link(selection.name)
+        parsed = await self._context.call_runner(_LINK_STATUS_CALL, selection.name)
         topics = _decode_topic_statuses(parsed.pop("topics"))
-        found = status.visible_status(call, replace(from_json(LinkStatus, parsed), topics=topics))
-        if not (names := set(wanted.topics)):
-            return found
-        if unknown := names - {topic.name for topic in found.topics}:
-            raise no_such_topic(wanted.name, min(unknown))
-        selected = tuple(topic for topic in found.topics if topic.name in names)
+        link_status = status.visible_status(
+            call, replace(from_json(LinkStatus, parsed), topics=topics)
+        )
+        if not (names := set(selection.topics)):
+            return link_status
+        if unknown := names - {topic.name for topic in link_status.topics}:
+            raise no_such_topic(selection.name, min(unknown))
+        selected = tuple(topic for topic in link_status.topics if topic.name in names)
         differences = tuple(
             difference
-            for difference in found.differences
+            for difference in link_status.differences
             if status.concerns_topics(difference, names)
         )
-        clients = found.clients
+        clients = link_status.clients
         if clients:
             clients = tuple(
                 client for client in clients if not client.topics or names & {*client.topics}
             )
-        return replace(found, topics=selected, differences=differences, clients=clients)
+        return replace(link_status, topics=selected, differences=differences, clients=clients)
 
     async def _status_with_clients(self, name: str) -> LinkStatus:
+        """Return a fresh status, with the source's clients and any findings since a promotion or
+        failover.
+        """
         clients = await self._runners.of(name).clients()
-        late = [
+        after_switch = [
             Difference(kind=LINK, severity=PROBLEM, text=problem.cause, remedy=problem.remedy)
             for problem in self._late_writes.problems(name)
         ]
         if self._late_writes.is_reversed(name):  # the source's copies would look like clients
             clients = clients and tuple(client for client in clients if client.members)
-            late += as_notes(LINK, ["The link is reversed: the source follows this cluster."])
+            after_switch += as_notes(
+                LINK, ["The link is reversed: the source follows this cluster."]
+            )
         else:
             for difference in differences_at_failover(self._context.link(name)):
-                late += as_notes(difference.kind, [f"At the failover: {difference.text}"])
-        return replace(await self._collect(name, late, confirms=True), clients=clients)
+                after_switch += as_notes(difference.kind, [f"At the failover: {difference.text}"])
+        return replace(await self._collect(name, after_switch, confirms=True), clients=clients)
 
     async def differences(self, name: str, topics: Sequence[str]) -> list[Difference]:
         """Return the differences that concern these topics, or all if `topics` is empty.
 
         Raises ProtocolError.
         """
-        found = await self._collect(name)
+        link_status = await self._collect(name)
         return [
             difference
-            for difference in found.differences
+            for difference in link_status.differences
             if status.concerns_topics(difference, topics)
         ]
 
@@ -193,20 +210,25 @@ class Monitor:
         context = self._context
 
         async def fetch_from_broker(broker_id: int) -> Sequence[TopicStatus]:
-            doubt = ""
+            confirmation_error = ""
             if confirms:
                 with contextlib.suppress(ProtocolError):  # Ottla 0.5 does not know the call
-                    doubt = await context.call(broker_id, _CONFIRM_CALL, name, LEADER_CALL_MS_MAX)
+                    confirmation_error = await context.call(
+                        broker_id, _CONFIRM_CALL, name, LEADER_CALL_MS_MAX
+                    )
             try:
-                found = _decode_topic_statuses(
+                topic_statuses = _decode_topic_statuses(
                     await context.call(broker_id, _LEADER_STATUS_CALL, name, LEADER_CALL_MS_MAX)
                 )
             except ProtocolError:  # the lag of its partitions is then unknown
                 return []
             return (
-                [status.with_unknown_lag(topic_status, doubt) for topic_status in found]
-                if doubt
-                else found
+                [
+                    status.with_unknown_lag(topic_status, confirmation_error)
+                    for topic_status in topic_statuses
+                ]
+                if confirmation_error
+                else topic_statuses
             )
 
         live = [i for i, broker in context.state.brokers.items() if not broker.fenced]
@@ -236,12 +258,17 @@ class Monitor:
         return status.with_differences(found, link_differences, context.schemas_topic)
 
     async def _confirm(self, name: str) -> str:
+        """Check that this broker fetches from the source's current leaders.
+
+        Return why not, or "".
+        """
         parts = await self._leader_statuses(name)
         if all(part.lag_records is None or part.is_first_copy for part in parts):
             return ""  # their status does not claim that they have caught up
         return await self._copier.confirm(name)
 
     async def _leader_statuses(self, name: str) -> list[TopicStatus]:
+        """Return a status for each topic, summed over the partitions that this broker leads."""
         parts = defaultdict(list)
         for report in paced(self._copier.reports(name)):
             if (copy := self._context.state.mirrored_topics.get(report.topic_id)) is not None:
@@ -249,10 +276,10 @@ class Monitor:
         return [status.sum_statuses(topic_parts) for topic_parts in paced(parts.values())]
 
 
-def _collect_interval_ms(found: LinkStatus | None) -> int:
-    if found is None or found.problems or not found.has_caught_up(0):
+def _collect_interval_ms(link_status: LinkStatus | None) -> int:
+    if link_status is None or link_status.problems or not link_status.has_caught_up(0):
         return INTERVAL_MS
-    count = sum(topic.partition_count for topic in found.topics)
+    count = sum(topic.partition_count for topic in link_status.topics)
     return max(INTERVAL_MS, min(count * COLLECT_INTERVAL_MS_PER_PARTITION, COLLECT_INTERVAL_MS_MAX))
 
 

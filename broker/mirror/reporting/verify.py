@@ -94,8 +94,8 @@ class Verifier:
         return (await self._compare_records(part.name, [part]))[0]
 
     async def _compare_ranges(self, call: AdminCall) -> list[RecordComparison]:
-        wanted = call.arguments(RecordRanges)
-        return await self._compare_records(wanted.name, wanted.ranges)
+        request = call.arguments(RecordRanges)
+        return await self._compare_records(request.name, request.ranges)
 
     async def _compare_records(
         self, name: str, parts: Sequence[RecordRange]
@@ -109,22 +109,29 @@ class Verifier:
             return await compare_records(source, ranges, link.bytes_per_second, self._context.clock)
 
     async def _compare(self, call: AdminCall) -> Comparison:
-        wanted = call.arguments(Selection)
-        link, notes = self._context.link(wanted.name), Notes()
+        """Compare the named topics' settings and group offsets, and return their offset ranges.
+
+        The client compares the records of those ranges in later calls. If no topic is named, this
+        compares the lists of topics.
+        """
+        selection = call.arguments(Selection)
+        link, notes = self._context.link(selection.name), Notes()
         differences: list[str] = []
         keys: list[TopicPartition] = []
         async with self._open_source(link) as source:
-            source_topics = (await source.confirmed_topics(wanted.topics or None)).found
-            if not wanted.topics:
+            source_topics = (await source.confirmed_topics(selection.topics or None)).found
+            if not selection.topics:
                 return await self._compare_topic_lists(link, source)
             settings = await source.call(topics.read_settings, [*source_topics])
-            for name in paced(wanted.topics):
+            for name in paced(selection.topics):
                 copy = self._mirrored_topic(link, name)
                 if name not in source_topics or topics.is_recreated(copy, source_topics[name]):
                     differences.append(f"{name}: the source has deleted it, or hides it")
                     continue
-                found = self._differences(copy, source_topics[name], settings[name], notes)
-                differences += [f"{name}: {difference}" for difference in found]
+                topic_differences = self._differences(
+                    copy, source_topics[name], settings[name], notes
+                )
+                differences += [f"{name}: {difference}" for difference in topic_differences]
                 count = len(self._context.state.topics[copy.topic_id].partitions)
                 keys += [
                     (name, partition.index) for partition in source_topics[name].partitions[:count]
@@ -151,22 +158,25 @@ class Verifier:
         )
 
     async def _compare_topic_lists(self, link: MirrorLink, source: Source) -> Comparison:
-        found = await topics.TopicSync(self._context).list_topics(link, source)
+        """Report the selected topics without a copy, and differences in ACLs, quotas and group
+        settings.
+        """
+        listing = await topics.TopicSync(self._context).list_topics(link, source)
         state = self._context.state
         selected = {
             name
-            for name, topic in paced(found.found.items())
+            for name, topic in paced(listing.found.items())
             if topics.is_selected(self._context, link, topic)
         } | {
             name
-            for name, code in found.errors.items()
+            for name, code in listing.errors.items()
             if link.selects_topic(name) and code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         }
         copies = {state.topics[copy.topic_id].name for copy in state.topics_of_link(link.name)}
         missing = [
             f"{name}: the link selects it, but has no copy" for name in sorted(selected - copies)
         ]
-        others = (
+        client_differences = (
             []
             if link.is_promoted
             else await compare_client_settings(self._context, link, source, copies)
@@ -174,9 +184,15 @@ class Verifier:
         return Comparison(
             differences=(
                 *missing,
-                *(str(difference) for difference in others if difference.severity != NOTE),
+                *(
+                    str(difference)
+                    for difference in client_differences
+                    if difference.severity != NOTE
+                ),
             ),
-            notes=tuple(str(difference) for difference in others if difference.severity == NOTE),
+            notes=tuple(
+                str(difference) for difference in client_differences if difference.severity == NOTE
+            ),
         )
 
     def _differences(
@@ -186,6 +202,10 @@ class Verifier:
         settings: topics.SourceSettings | str,
         notes: Notes,
     ) -> Iterator[str]:
+        """Yield the differences in partition count and settings.
+
+        If `settings` is a string, it is the reason why the source's settings could not be read.
+        """
         state, is_promoted = self._context.state, copy.state is MirrorState.PROMOTED
         local_count, source_count = (
             len(state.topics[copy.topic_id].partitions),
@@ -221,29 +241,37 @@ class Verifier:
         promoted = {
             name for name in names if self._mirrored_topic(link, name).state is MirrorState.PROMOTED
         }
-        first, local_offsets, forbidden = await self._read_both_clusters_offsets(link, source, keys)
-        unequal = [key for key in first if local_offsets.get(key) != first[key]]
-        equal, source_offsets = len(first) - len(unequal), first
+        first_source_offsets, local_offsets, forbidden = await self._read_both_clusters_offsets(
+            link, source, keys
+        )
+        unequal = [
+            key
+            for key in first_source_offsets
+            if local_offsets.get(key) != first_source_offsets[key]
+        ]
+        equal_count, source_offsets = len(first_source_offsets) - len(unequal), first_source_offsets
         if unequal:
             await asyncio.sleep(GROUP_ROUND_SECONDS)
             source_offsets, local_offsets, forbidden = await self._read_both_clusters_offsets(
                 link, source, keys
             )
-        moving, differences = set(), {}
+        consuming_groups, differences = set(), {}
         for key in paced(filter(source_offsets.__contains__, unequal)):
             group_id, topic, index = key
             local_offset, source_offset = local_offsets.get(key), source_offsets[key]
-            if local_offset in (first[key], source_offset):
-                equal += 1
+            if local_offset in (first_source_offsets[key], source_offset):
+                equal_count += 1
                 continue
             if local_offset is None:
-                is_moving = False
+                is_consuming = False
             elif topic in promoted:
-                is_moving = local_offset > source_offset
+                is_consuming = local_offset > source_offset
             else:
-                is_moving = first[key] < source_offset and local_offset < source_offset
-            if is_moving:
-                moving.add(group_id)
+                is_consuming = (
+                    first_source_offsets[key] < source_offset and local_offset < source_offset
+                )
+            if is_consuming:
+                consuming_groups.add(group_id)
             else:
                 differences[group_id, topic] = (
                     f"{topic}-{index}: the offset of group '{group_id}' is {source_offset} "
@@ -251,26 +279,28 @@ class Verifier:
                 )
         notes = await source.call(hidden_groups_notes)
         may_hide = bool(notes)
-        if moving:
+        if consuming_groups:
             notes.append(
                 "These groups are consuming at the source, or have read further here: "
-                f"{join_names(sorted(moving))}."
+                f"{join_names(sorted(consuming_groups))}."
             )
         copies = names - promoted
-        unpaired = {
+        local_only_groups = {
             group_id
             for group_id, name, _ in local_offsets.keys() - source_offsets
             if name in copies
         }
-        hidden = {group_id for group_id in unpaired if may_hide and link.selects_group(group_id)}
-        if extra := unpaired - hidden - forbidden:
+        hidden = {
+            group_id for group_id in local_only_groups if may_hide and link.selects_group(group_id)
+        }
+        if extra := local_only_groups - hidden - forbidden:
             notes.append(
                 "These groups have offsets here that the link excludes, or that the source lacks: "
                 f"{join_names(sorted(extra))}. Delete a group here if it must not continue from "
                 "them."
             )
         return Comparison(
-            equal_group_offsets=equal,
+            equal_group_offsets=equal_count,
             differences=(*differences.values(), *map(forbidden_group_text, sorted(forbidden))),
             notes=tuple(notes),
         )
@@ -284,19 +314,23 @@ class Verifier:
         The source's offsets are capped at the ends of its logs.
         """
         context, names = self._context, {name for name, _ in keys}
-        found = await source.call(read_groups, link.selects_group, names.__contains__)
-        if failures := {*found.faults}.difference(map(forbidden_group_text, found.forbidden)):
+        source_groups = await source.call(read_groups, link.selects_group, names.__contains__)
+        if failures := {*source_groups.faults}.difference(
+            map(forbidden_group_text, source_groups.forbidden)
+        ):
             raise SourceError(ErrorCode.COORDINATOR_NOT_AVAILABLE, min(failures))
         ends = await source.offsets(keys)
         source_offsets: Offsets = {}
         local_offsets: Offsets = {}
-        for group_id, commits in found.offsets.items():
+        for group_id, commits in source_groups.offsets.items():
             for key in paced(commits.keys() & ends.keys()):
                 source_offsets[group_id, key[0], key[1]] = min(commits[key][0], ends[key])
-        are_shares: dict[str, bool] = {}
+        is_share_by_group: dict[str, bool] = {}
         for broker_id in [i for i, broker in context.state.brokers.items() if broker.active]:
-            are_shares |= await context.call(broker_id, _GROUPS_CALL)
-        are_shares |= {group_id: group_id in found.shares for group_id in found.offsets}
+            is_share_by_group |= await context.call(broker_id, _GROUPS_CALL)
+        is_share_by_group |= {
+            group_id: group_id in source_groups.shares for group_id in source_groups.offsets
+        }
 
         async def read(group_id: str) -> None:
             if (owner := context.groups.partition_of(group_id)) is None:
@@ -304,16 +338,16 @@ class Verifier:
             if owner.leader_id is None:
                 raise ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "a coordinator is down")
             rows = await context.call(
-                owner.leader_id, _OFFSETS_CALL, (group_id, are_shares[group_id])
+                owner.leader_id, _OFFSETS_CALL, (group_id, is_share_by_group[group_id])
             )
             local_offsets.update(
                 {(group_id, topic, index): offset for topic, index, offset in rows}
             )
 
-        group_ids = [*are_shares]
+        group_ids = [*is_share_by_group]
         for start in range(0, len(group_ids), GROUPS_AT_ONCE):
             await asyncio.gather(*map(read, group_ids[start : start + GROUPS_AT_ONCE]))
-        return source_offsets, local_offsets, found.forbidden
+        return source_offsets, local_offsets, source_groups.forbidden
 
     async def _list_groups(self, _: Any) -> dict[str, bool]:
         """Return for each group of this coordinator whether it is a share group."""

@@ -61,9 +61,13 @@ class PartitionComparison:
 
     @property
     def is_open(self) -> bool:
+        """Whether offsets remain to be compared, and no difference has been found."""
         return self.result.next_offset < self._end and not self.result.difference
 
     def begin(self, source_start: int, source_end: int) -> None:
+        """Limit the comparison to the offsets that the source has, and check the bounds of both
+        logs.
+        """
         offset, local_offsets, difference = (
             max(self.result.next_offset, source_start),
             self._local_offsets,
@@ -151,24 +155,26 @@ def _compare_reads(
     """
     source, copy = (data or fill_gap(offset, end, 0) for data in (source_data, local_data))
     try:
-        found = compare(source, copy, offset, end, is_compacted=is_compacted)
+        comparison = compare(source, copy, offset, end, is_compacted=is_compacted)
+        # Comparing a side with itself counts its records. Those without a match on the other side
+        # count as compacted.
         unmatched_count = sum(
-            compare(data, data, offset, found.end_offset, is_compacted=True).equal_records
-            - found.equal_records
+            compare(data, data, offset, comparison.end_offset, is_compacted=True).equal_records
+            - comparison.equal_records
             for data in (source, copy)
-            if is_compacted and found.difference is None
+            if is_compacted and comparison.difference is None
         )
     except DecodeError as error:
         return RecordComparison(next_offset=offset, difference=f"one side is damaged: {error}")
-    if found.difference is not None and not source_data:
+    if comparison.difference is not None and not source_data:
         return RecordComparison(next_offset=offset)
     return RecordComparison(
-        next_offset=found.end_offset,
-        equal_records=found.equal_records,
+        next_offset=comparison.end_offset,
+        equal_records=comparison.equal_records,
         compacted_records=unmatched_count,
         difference=""
-        if found.difference is None
-        else f"the first record that differs has offset {found.difference}",
+        if comparison.difference is None
+        else f"the first record that differs has offset {comparison.difference}",
     )
 
 
@@ -179,7 +185,7 @@ def _fetch(
 
     The result omits the partitions that did not fit into a response.
     """
-    found: dict[TopicPartition, bytes | None] = {}
+    batches_by_partition: dict[TopicPartition, bytes | None] = {}
 
     def fetch_from_leader(leader_id: int, topics: ByTopic) -> None:
         keys = [
@@ -200,15 +206,15 @@ def _fetch(
         is_first = True
         for key, data in fetched_partitions(response):
             if data.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
-                found[key] = None
+                batches_by_partition[key] = None
                 continue
             check_code(data.error_code, partition_subject(*key))
             assert not isinstance(data.records, RecordsSource)
             records = bytes(data.records or b"")
             # Only the first batch of a response is certain to be whole.
             if not has_records or (records and (is_first or any(whole_batches(records)))):
-                found[key] = records
+                batches_by_partition[key] = records
                 is_first = False
 
-    ask_leaders(cluster, "reading records", offsets, found, fetch_from_leader)
-    return found
+    ask_leaders(cluster, "reading records", offsets, batches_by_partition, fetch_from_leader)
+    return batches_by_partition

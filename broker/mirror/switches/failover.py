@@ -80,6 +80,10 @@ class Failover:
     async def run(
         self, source: Source, differences: Sequence[Difference], *, is_trial: bool
     ) -> SwitchReport:
+        """Fail over, or only report what that would do if `is_trial`.
+
+        `differences` are stored in the link if the whole link fails over.
+        """
         context, request = self._context, self._request
         notes = await self._read_source_ends(source)
         if is_trial:
@@ -103,6 +107,7 @@ class Failover:
             return {}
         measured, faults = await self._measure_ends(unfinished, wait_ms, is_final=True)
         changed = [topic for name, topic in measured.items() if topic != unfinished[name]]
+        # For outdated copies, deletion by age is switched off (see `_is_outdated`).
         retained = [
             topic.topic_id
             for topic in paced(changed)
@@ -128,6 +133,7 @@ class Failover:
         )
 
     def _unfinished_topics(self) -> dict[str, MirroredTopic]:
+        """Return the topics whose failover has begun, but which are not writable yet."""
         return {
             n: topic
             for n, topic in self._topics(MirrorState.PROMOTING).items()
@@ -173,11 +179,13 @@ class Failover:
         for key, tail in paced(sorted(tails.items())):
             source_end = self._source_ends.get(key, tail.source_end_offset)
             by_topic[tail.topic].append(replace(tail, source_end_offset=source_end))
-        has_all = not faults and len(names) == len(
+        covers_whole_link = not faults and len(names) == len(
             select_topics(self._context.state, self._request.name)
         )
         doubtful_ms = (
-            _complete_timestamp_ms(tails.values()) - TRANSACTION_MARKER_SPREAD_MS if has_all else 0
+            _complete_timestamp_ms(tails.values()) - TRANSACTION_MARKER_SPREAD_MS
+            if covers_whole_link
+            else 0
         )
         context = self._context
         defaults, timestamp_ms = local_defaults(context), context.clock.timestamp_ms()

@@ -79,15 +79,15 @@ class LateWriteWatcher:
 
     def problems(self, name: str) -> Iterator[Problem]:
         """Yield the link's problems after a switch. Only the runner of the link knows them."""
-        found = self._findings.get(name, SourceFinding())
-        if found.is_circular:
+        finding = self._findings.get(name, SourceFinding())
+        if finding.is_circular:
             yield Problem.with_steps(
                 ProblemKind.MIRROR_STOPPED,
                 f"the source of the mirror '{name}' was rolled back, and follows this cluster, so "
                 "neither accepts writes",
                 steps.command_step("run {} here", "mirror", "failover", name),
             )
-        if found.is_source_promoted_later:
+        if finding.is_source_promoted_later:
             yield Problem.with_steps(
                 ProblemKind.MIRROR_SOURCE_WRITTEN,
                 f"the source of the mirror '{name}' was promoted after this cluster, so both "
@@ -95,22 +95,22 @@ class LateWriteWatcher:
                 steps.manual_step(steps.Action.CHANGE_CLIENTS, "move this cluster's clients there"),
                 steps.command_step("run {} here", "mirror", "reverse", name),
             )
-        if found.unmirrored_topics and (link := self._context.state.mirror_links.get(name)):
+        if finding.unmirrored_topics and (link := self._context.state.mirror_links.get(name)):
             yield Problem.with_steps(
                 ProblemKind.MIRROR_SOURCE_WRITTEN,
                 f"the source of the mirror '{name}' has records in "
-                f"{named('topic', sorted(found.unmirrored_topics))} without a copy here",
+                f"{named('topic', sorted(finding.unmirrored_topics))} without a copy here",
                 steps.manual_step(steps.Action.INVESTIGATE, "copy them with another link"),
                 exclusion_step(
-                    "ignore them with {}", link, sorted(found.unmirrored_topics)
+                    "ignore them with {}", link, sorted(finding.unmirrored_topics)
                 ).only_if("if they are not needed"),
             )
-        if count := sum(found.late_records.values()):
+        if count := sum(finding.late_records.values()):
             cause = (
                 f"has {count:,} record{'' if count == 1 else 's'} beyond the switch in "
-                f"{named('topic', sorted(found.late_records))}, which this cluster lacks"
+                f"{named('topic', sorted(finding.late_records))}, which this cluster lacks"
             )
-        elif found.is_split_brain:
+        elif finding.is_split_brain:
             cause = "runs after the failover, so both clusters accept writes"
         else:
             return
@@ -136,32 +136,35 @@ class LateWriteWatcher:
             self._findings.pop(name, None)
 
     async def _check_source(self, link: MirrorLink, source: Source) -> None:
+        """Check the source once and store the finding. Log the problems if one of them is new."""
         topics = await Work(lambda: promoted_topics(select_topics(self._context.state, link.name)))
-        before, cluster_id = (
+        previous, cluster_id = (
             self._findings.get(link.name, SourceFinding()),
             self._context.cluster_id,
         )
         try:
-            found = (
+            finding = (
                 await source.call(_inspect_source, link, topics, cluster_id)
                 if topics
                 else SourceFinding()
             )
-            if link.is_promoted and not (found.is_reversed or found.is_source_promoted_later):
-                found = replace(found, unmirrored_topics=await self._uncopied_topics(link, source))
+            if link.is_promoted and not (finding.is_reversed or finding.is_source_promoted_later):
+                finding = replace(
+                    finding, unmirrored_topics=await self._uncopied_topics(link, source)
+                )
             elif link.generation and not link.is_promoted:
-                found = replace(found, is_circular=await self._is_circular(link, source))
+                finding = replace(finding, is_circular=await self._is_circular(link, source))
         except SourceError:
-            found = replace(
-                before, is_split_brain=False, is_circular=False, is_source_promoted_later=False
+            finding = replace(
+                previous, is_split_brain=False, is_circular=False, is_source_promoted_later=False
             )
-        self._findings[link.name] = found
+        self._findings[link.name] = finding
         if (
-            found.late_records.keys() - before.late_records.keys()
-            or found.is_split_brain > before.is_split_brain
-            or found.is_source_promoted_later > before.is_source_promoted_later
-            or found.is_circular > before.is_circular
-            or found.unmirrored_topics - before.unmirrored_topics
+            finding.late_records.keys() - previous.late_records.keys()
+            or finding.is_split_brain > previous.is_split_brain
+            or finding.is_source_promoted_later > previous.is_source_promoted_later
+            or finding.is_circular > previous.is_circular
+            or finding.unmirrored_topics - previous.unmirrored_topics
         ):
             for problem in self.problems(link.name):
                 logger.error("%s", problem)
@@ -174,6 +177,7 @@ class LateWriteWatcher:
         return _is_rolled_back(other, link, self._context.cluster_id)
 
     async def _uncopied_topics(self, link: MirrorLink, source: Source) -> frozenset[str]:
+        """Return the selected topics that have records at the source, but no copy here."""
         listed, state = await source.topics(), self._context.state
         names = [
             name
@@ -197,6 +201,7 @@ def read_offset_ranges(
 
 
 def read_promotion(cluster: Cluster, link_name: str) -> LinkPromotion:
+    """Ask the other cluster for the promotion state of its link with this name."""
     return mirror.ask(cluster, Action.PROMOTION, Selection(name=link_name), LinkPromotion)
 
 
@@ -207,7 +212,7 @@ def late_records(
 
     `ids` are the topic ids at the source. All records of a recreated topic are late.
     """
-    common = {
+    common_end_offsets = {
         (topic.name, index): end if source_end is None else min(end, source_end)
         for topic in topics
         if topic.source_topic_id in ("", ids.get(topic.name))
@@ -217,7 +222,8 @@ def late_records(
     }
     late: Counter[str] = Counter()
     for key, log in logs.items():
-        late[key[0]] += max(log.stop - common.get(key, 0), 0)
+        late[key[0]] += max(log.stop - common_end_offsets.get(key, 0), 0)
+    # Unary plus drops the topics with a count of zero.
     return dict(+late)
 
 
@@ -233,6 +239,10 @@ def _is_rolled_back(other: LinkPromotion, link: MirrorLink, cluster_id: str) -> 
 def _inspect_source(
     cluster: Cluster, link: MirrorLink, topics: Sequence[PromotedTopic], cluster_id: str
 ) -> SourceFinding:
+    """Look for late records, a reversal or a later promotion.
+
+    This blocks, in the source's thread.
+    """
     listed, logs = read_offset_ranges(cluster, [topic.name for topic in topics])
     if not listed.found:
         return SourceFinding()
@@ -242,14 +252,18 @@ def _inspect_source(
     copy = mirror.of_topic(cluster, min(listed.found))
     if link.is_promoted and copy is not None and copy.link == link.name:
         with contextlib.suppress(ProtocolError):  # without the right to ask, the warning stays
-            other = read_promotion(cluster, link.name)
-            if other.generation > link.generation or _is_rolled_back(other, link, cluster_id):
+            source_promotion = read_promotion(cluster, link.name)
+            if source_promotion.generation > link.generation or _is_rolled_back(
+                source_promotion, link, cluster_id
+            ):
                 return SourceFinding(is_reversed=True)
     elif link.is_promoted and is_ottla(cluster, [*listed.found]):
         with contextlib.suppress(ProtocolError):  # the source may have no such link
-            other = read_promotion(cluster, link.name)
-            is_later = other.is_complete and other.generation > link.generation
-            if is_later and other.link.source_cluster_id == cluster_id:
+            source_promotion = read_promotion(cluster, link.name)
+            is_later = (
+                source_promotion.is_complete and source_promotion.generation > link.generation
+            )
+            if is_later and source_promotion.link.source_cluster_id == cluster_id:
                 return SourceFinding(is_source_promoted_later=True)
     ids = {name: topic.topic_id.hex() for name, topic in listed.found.items()}
     has_failed_over = any(topic.is_failover and topic.name in ids for topic in topics)

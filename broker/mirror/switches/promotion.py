@@ -79,6 +79,9 @@ class Promotion:
     """One attempt at a promotion.
 
     If `run` raises SwitchRefused or ProtocolError, `undo_promotion` must follow.
+
+    `sources` are two clients of the source: one reads the logs, and the other reads the groups.
+    `tails` asks the local leaders how their logs end.
     """
 
     def __init__(
@@ -98,12 +101,13 @@ class Promotion:
         self._copies: dict[str, MirroredTopic] = {}
 
     async def run(self, *, is_trial: bool) -> SwitchReport:
+        """Run the five steps. A dry run (`is_trial`) ends after step 3."""
         first = await self._select_and_sample()
         if any(self._mismatch_obstacles(first)) and not is_trial:
             await self._sync((), ())
             first = await self._select_and_sample()
         refuse_if_obstacles(self._mismatch_obstacles(first))
-        active, _ = await gather_or_cancel(
+        active_groups, _ = await gather_or_cancel(
             self._active_groups(), asyncio.sleep(SAMPLE_INTERVAL_MS / 1000)
         )
         obstacles: list[str] = []
@@ -123,7 +127,7 @@ class Promotion:
             await self._check_source(first)
         is_idle = not obstacles
         with collect_obstacles():
-            notes += self._check_members(first, active)
+            notes += self._check_members(first, active_groups)
         # The copies and the offsets of a source that still changes cannot be compared.
         if is_idle:
             with collect_obstacles():
@@ -132,8 +136,8 @@ class Promotion:
                 )
                 # A dry run synchronizes too. That is harmless, because the link's periodic
                 # synchronization would make the same changes.
-                kept = await self._sync({*self._copies}, first.groups.offsets)
-                notes += self._check_local_offsets(sorted(kept))
+                locally_consumed_groups = await self._sync({*self._copies}, first.groups.offsets)
+                notes += self._check_local_offsets(sorted(locally_consumed_groups))
         differences = tuple(self._runner.differences(is_final=True))
         if not self._request.topics:
             obstacles += (str(d) for d in differences if (d.kind, d.severity) == (TOPICS, PROBLEM))
@@ -145,6 +149,7 @@ class Promotion:
         return SwitchReport(topics=topics, notes=tuple(notes), differences=differences)
 
     async def _select_and_sample(self) -> SourceSample:
+        """Store the topics to promote in `_copies`, and take a sample of the source."""
         name = self._link.name
         if self._link.is_paused:
             raise SwitchRefused(f"the mirror is paused; run 'ottla mirror resume {name}' first")
@@ -159,11 +164,11 @@ class Promotion:
         self._copies = topics_in_state(topics, MirrorState.MIRRORING)
         return await sample_source(self._link, self._source, self._group_source, self._copies)
 
-    def _mismatch_obstacles(self, found: SourceSample) -> Iterator[str]:
+    def _mismatch_obstacles(self, sample: SourceSample) -> Iterator[str]:
         """Yield an obstacle for the topics and partitions that only one side has."""
         state, link = self._context.state, self._link
         for name, copy in self._copies.items():
-            original, local = found.topics.found.get(name), state.topics.get(copy.topic_id)
+            original, local = sample.topics.found.get(name), state.topics.get(copy.topic_id)
             if original is None or local is None or is_recreated(copy, original):
                 yield (
                     f"topic '{name}' is deleted, recreated or hidden from the link's user; 'ottla "
@@ -176,20 +181,25 @@ class Promotion:
                 )
         if self._request.topics or link.is_promoted:
             return
-        known = {
+        copied_names = {
             *self._copies,
             *topics_in_state(select_topics(state, link.name), MirrorState.PROMOTED),
         }
-        selected = {n for n, t in found.topics.found.items() if is_selected(self._context, link, t)}
-        selected.update(filter(link.selects_topic, (*found.topics.errors, *self._runner.skipped)))
-        for name in sorted(selected - known):
+        selected = {
+            n for n, t in sample.topics.found.items() if is_selected(self._context, link, t)
+        }
+        selected.update(filter(link.selects_topic, (*sample.topics.errors, *self._runner.skipped)))
+        for name in sorted(selected - copied_names):
             reason = self._runner.skipped.get(name, "it is new; try again in a few seconds")
             exclusion = exclude_topics_command(link, [name])
             yield f"the source's topic '{name}' has no copy: {reason}, or use {exclusion}"
-        if not selected and not known:
+        if not selected and not copied_names:
             yield "the link has no topic; check its patterns, and its user's rights at the source"
 
     async def _check_source(self, first: SourceSample) -> None:
+        """Sample the source again, and refuse the promotion if it is not idle since the sample
+        `first`.
+        """
         latest = await sample_source(self._link, self._source, self._group_source, self._copies)
         refuse_if_obstacles(self._mismatch_obstacles(latest))
         if any(activity_obstacles(first, latest)):
@@ -239,10 +249,11 @@ class Promotion:
             [f"This cluster keeps its own offsets of {named('group', groups)}."] if groups else []
         )
 
-    def _omission_notes(self, found: SourceSample) -> Iterator[str]:
+    def _omission_notes(self, sample: SourceSample) -> Iterator[str]:
+        """Yield a note about the source's topics that the link does not mirror."""
         context, link = self._context, self._link
         unfiltered = replace(link, topics=(), excluded_topics=(), syncs_schemas=True)
-        names = {n for n, t in found.topics.found.items() if is_selected(context, unfiltered, t)}
+        names = {n for n, t in sample.topics.found.items() if is_selected(context, unfiltered, t)}
         if self._request.topics:
             return
         names = names - select_topics(context.state, link.name).keys()
@@ -261,12 +272,18 @@ class Promotion:
     async def _check_copies(
         self, fault_of: Callable[[LogTail], str], *, while_copying: bool = False
     ) -> None:
+        """Wait until `fault_of` finds no fault in any partition, or refuse the promotion."""
         _, faults = await self._tails.wait(
             self._link.name, self._copies, fault_of, DRAIN_MS_MAX, while_copying=while_copying
         )
         refuse_if_obstacles(fault_sentences(faults))
 
     async def _sync(self, drained: Collection[str], group_ids: Collection[str]) -> set[str]:
+        """Run step 3, with retries.
+
+        `drained` are the topics whose records are all copied. Returns the groups that have consumed
+        in this cluster and keep their own offsets.
+        """
         clock = self._context.clock
         deadline_ms = clock.now_ms() + SYNC_MS_MAX
         while True:
@@ -282,6 +299,9 @@ class Promotion:
     async def _open_for_writes(
         self, first: SourceSample, topics: tuple[PromotedTopic, ...]
     ) -> None:
+        """Run steps 4 and 5: stop the copying, check both sides again, and make the topics
+        writable.
+        """
         context, name = self._context, self._link.name
         await store_switch_state(
             context, (replace(t, state=MirrorState.PROMOTING) for t in self._copies.values())
@@ -312,11 +332,16 @@ async def undo_promotion(context: MirrorContext, link_name: str) -> None:
 
 
 def _topics_in_final_check(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic]:
+    """Return the topics that a promotion has stopped in step 4.
+
+    Those of a failover have a note instead.
+    """
     promoting = topics_in_state(select_topics(context.state, link_name), MirrorState.PROMOTING)
     return {name: topic for name, topic in promoting.items() if PROMOTION_NOTE not in topic.notes}
 
 
 def _lag_fault(link_name: str, first: SourceSample, tail: LogTail) -> str:
+    """Return why a partition has not caught up with the sample `first`, or ""."""
     end_offset = first.end_offsets.get((tail.topic, tail.index), 0)
     if not tail.is_verified or tail.end_offset < end_offset:
         return (
@@ -329,6 +354,7 @@ def _lag_fault(link_name: str, first: SourceSample, tail: LogTail) -> str:
 
 
 def _mismatch_fault(first: SourceSample, tail: LogTail) -> str:
+    """Return why a partition is not a committed, exact copy as of the sample `first`, or ""."""
     if tail.end_offset != first.end_offsets.get((tail.topic, tail.index)):
         return "the copy does not end where the source does; try again"
     if tail.open_count:
@@ -336,9 +362,9 @@ def _mismatch_fault(first: SourceSample, tail: LogTail) -> str:
     return min_isr_fault(tail) or uncommitted_fault(tail)
 
 
-def _promoted_topic(name: str, copy: MirroredTopic, found: SourceSample) -> PromotedTopic:
+def _promoted_topic(name: str, copy: MirroredTopic, sample: SourceSample) -> PromotedTopic:
     ends = tuple(
-        found.end_offsets[name, i] for i in range(len(found.topics.found[name].partitions))
+        sample.end_offsets[name, i] for i in range(len(sample.topics.found[name].partitions))
     )
     return PromotedTopic(
         name=name,

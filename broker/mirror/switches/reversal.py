@@ -104,6 +104,7 @@ def reversed_link(link: MirrorLink, other: LinkPromotion, cluster_id: str) -> Mi
             f"{other.link.source_cluster_id}, and this is {cluster_id}; a new cluster follows with "
             "'ottla mirror create'"
         )
+    # This reversal is already stored, so the command is a repetition.
     is_repeated = link.generation > other.generation and not link.is_promoted
     if link.revision and link.generation >= other.generation and not is_repeated:
         raise _wrong_cluster_error(link)
@@ -142,6 +143,9 @@ class Reversal:
     """One attempt at a reversal, which continues any interrupted attempt.
 
     `run` raises SwitchRefused or ProtocolError.
+
+    `source` is the client of the other cluster. `tails` asks the local leaders how their logs end.
+    An *obstacle* is a sentence that explains why the reversal is refused.
     """
 
     def __init__(
@@ -167,6 +171,7 @@ class Reversal:
         """How many local offsets of each topic lie below the other cluster's start offsets."""
 
     async def run(self, *, sets_aside: bool, is_trial: bool) -> ReverseReport:
+        """Run the four steps. Without `sets_aside`, a diverged topic is an obstacle."""
         await self._read_other_cluster()
         self._changes = await preview_changes(
             self._context, self._link, self._source, self._source_topics
@@ -183,6 +188,7 @@ class Reversal:
             link=self._link,
             leader_epoch_min=max(leader_epochs, default=0) + 1,
         )
+        # The second pass handles the topics that the copier has stopped during the first (step 4).
         for _ in range(2):
             stopped = self._topics(MirrorState.STOPPED)
             diverged = await self._find_diverged(stopped, is_final=True)
@@ -199,10 +205,13 @@ class Reversal:
         return self._report((), {}, sets_aside)
 
     async def _read_other_cluster(self) -> None:
+        """Read the other cluster's promotion, topics and start offsets, and build the link to
+        store.
+        """
         context, link = self._context, self._link
-        found = await self._source.confirmed_topics()
-        link = replace(link, source_cluster_id=found.cluster_id)
-        if found.cluster_id == context.cluster_id:
+        listing = await self._source.confirmed_topics()
+        link = replace(link, source_cluster_id=listing.cluster_id)
+        if listing.cluster_id == context.cluster_id:
             raise SwitchRefused("--from names this cluster; it must name the promoted one")
         try:
             other = await self._source.call(read_promotion, link.name)
@@ -225,16 +234,16 @@ class Reversal:
             check_link(context.state, link)
         # The other cluster's link may have copied a topic and excluded it only later. Such a topic
         # is still mirrored back.
-        added = {*excluded}.difference(other.link.excluded_topics).union(self._excluded)
+        newly_excluded = {*excluded}.difference(other.link.excluded_topics).union(self._excluded)
         self._copies = {
             promoted.name: promoted
             for promoted in other.topics
             if context.state.is_mirrored(context.state.topic_ids.get(promoted.name, b""))
-            or not any(fnmatchcase(promoted.name, pattern) for pattern in added)
+            or not any(fnmatchcase(promoted.name, pattern) for pattern in newly_excluded)
         }
         self._source_topics = {
             name: topic
-            for name, topic in found.found.items()
+            for name, topic in listing.found.items()
             if name in self._copies or is_selected(context, link, topic)
         }
         partitions = [
@@ -285,8 +294,8 @@ class Reversal:
         return adopted
 
     def _promoted_topics_missing_at_source(self) -> list[MirroredTopic]:
-        """Return the topics of an earlier promotion here that the other cluster has
-        deleted since.
+        """Return the topics that were promoted here earlier and that the other cluster has since
+        deleted. Each gets the note that marks it as left behind.
         """
         opened = topics_in_state(
             select_topics(self._context.state, self._link.name), MirrorState.PROMOTED
@@ -297,6 +306,10 @@ class Reversal:
     async def _find_diverged(
         self, topics: Mapping[str, MirroredTopic], *, is_final: bool
     ) -> dict[str, DivergedTopic]:
+        """Return the diverged topics, each with its reason and an unused new name.
+
+        With `is_final`, the local logs must be committed to their ends.
+        """
         fault_of = uncommitted_fault if is_final else lambda tail: ""
         tails, faults = await self._tails.wait(
             self._link.name, topics, fault_of, LEADER_WAIT_MS_MAX
@@ -319,7 +332,7 @@ class Reversal:
             if higher_local_starts
             else set()
         )
-        diverged, taken = {}, {*self._context.state.topic_ids, *self._source_topics}
+        diverged, used_names = {}, {*self._context.state.topic_ids, *self._source_topics}
         for name, topic in topics.items():
             reason = stop_cause(topic)
             if reason == UNFINISHED_REASON:
@@ -339,14 +352,15 @@ class Reversal:
                     f"{DIVERGED_TOPIC_PREFIX}{n}.{name}"[:_NAME_LENGTH_MAX]
                     for n in itertools.count(1)
                 )
-                aside_name = next(free for free in names if free not in taken)
-                taken.add(aside_name)
+                aside_name = next(free for free in names if free not in used_names)
+                used_names.add(aside_name)
                 diverged[name] = DivergedTopic(name=name, aside_name=aside_name, reason=reason)
         return diverged
 
     async def _set_aside(
         self, diverged: Mapping[str, DivergedTopic], stopped: Mapping[str, MirroredTopic]
     ) -> None:
+        """Rename the diverged topics, and create empty copies under their former names."""
         if not diverged:
             return
         context, link = self._context, self._link
@@ -374,6 +388,9 @@ class Reversal:
         )
 
     async def _resume_topics(self, topics: Mapping[str, MirroredTopic]) -> None:
+        """Let the topics mirror, and wait until each adopted log is compared with the other
+        cluster's.
+        """
         context = self._context
 
         def verification_fault(tail: LogTail) -> str:
@@ -400,6 +417,7 @@ class Reversal:
     def _report(
         self, waiting: Collection[str], diverged: Mapping[str, DivergedTopic], sets_aside: bool
     ) -> ReverseReport:
+        """Build the report. `waiting` are the topics that do not mirror yet."""
         context, following = self._context, self._topics(MirrorState.MIRRORING)
         continued = {*waiting, *(name for name, topic in following.items() if topic.is_adopted)}
         earlier = [
@@ -459,11 +477,11 @@ def _topics_with_records_below(
             config = LogConfig.from_topic_configs(settings.values)
             if config.deletes and config.retention_ms is not None:
                 since_ms[name] = max(timestamp_ms - config.retention_ms, 0)
-    wanted = {key: since_ms.get(key[0], OffsetSpec.EARLIEST) for key in starts}
-    found = list_offsets(cluster, wanted, IsolationLevel.READ_UNCOMMITTED)
+    timestamps = {key: since_ms.get(key[0], OffsetSpec.EARLIEST) for key in starts}
+    listed_offsets = list_offsets(cluster, timestamps, IsolationLevel.READ_UNCOMMITTED)
     return {
         key[0]
-        for key, listed_offset in found.items()
+        for key, listed_offset in listed_offsets.items()
         if listed_offset.offset is not None and listed_offset.offset < starts[key]
     }
 

@@ -31,20 +31,20 @@ async def preview_changes(
 
     `topics` are all topics that the link will follow. Raises SourceError.
     """
-    state, found = context.state, Differences(TOPICS)
+    state, differences = context.state, Differences(TOPICS)
     remedy = "A reversal with --exclude-topic leaves a topic out."
     for name in topics:
         if name not in state.topic_ids:
             text = "These topics are copied too, and a switch back moves their writes here: {}."
-            found.add(text, name, severity=WARNING, remedy=remedy)
+            differences.add(text, name, severity=WARNING, remedy=remedy)
         elif link.revision and state.topic_ids[name] not in state.mirrored_topics:
             text = "These topics were created in this cluster, and become read-only too: {}."
-            found.add(text, name, severity=WARNING, remedy=remedy)
+            differences.add(text, name, severity=WARNING, remedy=remedy)
     client_differences = await compare_client_settings(
         context, link, source, topics, is_reversal=True
     )
     return [
-        *found,
+        *differences,
         *(difference for difference in client_differences if difference.severity != NOTE),
     ]
 
@@ -53,12 +53,12 @@ def acls_exposing_renamed_diverged_topics(
     context: MirrorContext, topics: Iterable[DivergedTopic]
 ) -> Differences:
     """Report the ACLs that would grant access to a diverged topic only because it is renamed."""
-    found, acls = Differences(RIGHTS), [*context.state.acls]
+    differences, acls = Differences(RIGHTS), [*context.state.acls]
     for topic in paced(topics):
-        found.add(
+        differences.add(
             "These rights cover the new name of a diverged topic, but not its former name: {}.",
             *map(str, rights_gained_by_rename(acls, topic.name, topic.aside_name)),
             severity=WARNING,
             remedy="Deny those users the prefix 'diverged-' here.",
         )
-    return found
+    return differences

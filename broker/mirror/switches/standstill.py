@@ -34,6 +34,7 @@ class SourceSample:
     """All topics of the source. The other fields cover only the chosen topics."""
     groups: SourceGroups
     stable_offsets: Mapping[TopicPartition, int]
+    """The last stable offset of each partition."""
     end_offsets: Mapping[TopicPartition, int]
 
 
@@ -52,9 +53,9 @@ async def sample_source(
 
 async def _sample_logs(source: Source, names: Collection[str]) -> SourceSample:
     topics = await source.confirmed_topics()
-    found = [topics.found[name] for name in names if name in topics.found]
+    chosen_topics = [topics.found[name] for name in names if name in topics.found]
     partitions = [
-        (topic.name, partition.index) for topic in found for partition in topic.partitions
+        (topic.name, partition.index) for topic in chosen_topics for partition in topic.partitions
     ]
     stable_offsets = await source.offsets(partitions, isolation=IsolationLevel.READ_COMMITTED)
     return SourceSample(topics, SourceGroups(), stable_offsets, await source.offsets(partitions))
@@ -70,6 +71,7 @@ async def _sample_groups(link: MirrorLink, source: Source, names: Collection[str
 
 
 def grown_partitions(before: SourceSample, after: SourceSample) -> list[TopicPartition]:
+    """Return the partitions whose end offsets differ between the two samples."""
     return [key for key, end in after.end_offsets.items() if end != before.end_offsets.get(key, 0)]
 
 

@@ -37,6 +37,7 @@ PROMOTION_NOTE: Final = "promotion"
 _DIFFERENCES_NOTE: Final = "failover.differences"
 _DIFFERENCES_LENGTH_MAX: Final = 128 << 10
 CATCH_UP_MS: Final = 10_000
+"""The longest wait for this broker's metadata to catch up with the controller."""
 
 
 class SwitchRefused(Exception):
@@ -45,8 +46,8 @@ class SwitchRefused(Exception):
 
 def refuse_if_obstacles(obstacles: Iterable[str]) -> None:
     """Raise SwitchRefused if there are any obstacles."""
-    if found := [*obstacles]:
-        raise SwitchRefused(*found)
+    if sentences := [*obstacles]:
+        raise SwitchRefused(*sentences)
 
 
 def select_topics(
@@ -92,6 +93,7 @@ def read_promotion_note(topic: MirroredTopic) -> PromotedTopic:
 
 
 def promoted_topics(topics: Mapping[str, MirroredTopic]) -> tuple[PromotedTopic, ...]:
+    """Return the promotion notes of the topics that are promoted."""
     opened = topics_in_state(topics, MirrorState.PROMOTED).values()
     return tuple(
         read_promotion_note(topic) for topic in paced(opened) if PROMOTION_NOTE in topic.notes
@@ -111,6 +113,7 @@ def promoted_link(link: MirrorLink, differences: Sequence[Difference] = ()) -> M
 
 
 def differences_at_failover(link: MirrorLink) -> tuple[Difference, ...]:
+    """Return the differences that `promoted_link` has stored in the link."""
     text = link.notes.get(_DIFFERENCES_NOTE, "[]") if link.is_promoted else "[]"
     return from_json(tuple[Difference, ...], json.loads(text))
 

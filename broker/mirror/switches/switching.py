@@ -135,6 +135,10 @@ class SwitchService:
             del self._locks[name]
 
     async def _forward(self, action: Action, call: AdminCall) -> Any:
+        """Send a promotion or failover to the runner.
+
+        Raises CallPendingError while it still runs.
+        """
         accepts_pending = True  # a runner of 0.5.0 ignores this fourth argument
         arguments = action, call.arguments(SwitchRequest), call.is_trial, accepts_pending
         report = await self._context.call_runner(_SWITCH_CALL, arguments, CALL_MS_MAX)
@@ -162,6 +166,7 @@ class SwitchService:
         name = self._context.link(request.name).name
         if name not in self._locks:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, f"the mirror '{name}' is starting")
+        # A failover interrupts a running promotion by setting a deadline on its timeout.
         running = self._promotions.get(name)
         if action == Action.FAILOVER and running is not None and running.when() is None:
             running.reschedule(asyncio.get_running_loop().time() + PROMOTION_GRACE_SECONDS)
@@ -169,9 +174,14 @@ class SwitchService:
             return await run_coroutine(self._switch(action, request, is_trial))
 
     async def _switch(self, action: str, request: SwitchRequest, is_trial: bool) -> SwitchReport:
+        """Run a promotion or failover, check that the topics accept writes, and build
+        the report.
+        """
         context, name = self._context, request.name
         # The report includes topics of earlier switches, which this one does not check.
-        late = [f"At present, {problem.cause}." for problem in self._late_writes.problems(name)]
+        late_write_notes = [
+            f"At present, {problem.cause}." for problem in self._late_writes.problems(name)
+        ]
         await undo_promotion(context, name)
         earlier = topics_in_state(
             select_topics(context.state, name, request.topics), MirrorState.PROMOTED
@@ -189,28 +199,35 @@ class SwitchService:
                     report = await self._fail_over(request, source, is_trial)
             if not is_trial:
                 logger.info("mirror %s, %s: %s", name, action, (*report.obstacles, "done")[0])
-        opened = promoted_topics(select_topics(context.state, name, request.topics))
+        promoted = promoted_topics(select_topics(context.state, name, request.topics))
         obstacles = [*report.obstacles]
         if not obstacles and not is_trial:
             if not self._is_done(request):
                 raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the link has just added a topic")
-            names = [topic.name for topic in opened]
+            names = [topic.name for topic in promoted]
             _, faults = await self._tails.wait(name, names, min_isr_fault, LEADER_WAIT_MS_MAX)
             obstacles = [*fault_sentences(faults), *self._write_denial_obstacles(names)]
         elif is_trial and action == Action.FAILOVER:
             obstacles += self._write_denial_obstacles(
                 select_topics(context.state, name, request.topics)
             )
-        topics = sorted({*opened, *report.topics}, key=lambda topic: topic.name)
+        topics = sorted({*promoted, *report.topics}, key=lambda topic: topic.name)
         return SwitchReport(
             topics=tuple(topics),
             earlier=tuple(earlier),
             obstacles=_truncate_obstacles(obstacles),
-            notes=(*report.notes, *(difference.text for difference in report.differences), *late),
+            notes=(
+                *report.notes,
+                *(difference.text for difference in report.differences),
+                *late_write_notes,
+            ),
             differences=tuple(replace(difference, remedy="") for difference in report.differences),
         )
 
     def _is_done(self, request: SwitchRequest) -> bool:
+        """Return whether the requested topics are promoted, and also the link if no topic
+        is named.
+        """
         topics = select_topics(self._context.state, request.name, request.topics).values()
         is_open = all(topic.state is MirrorState.PROMOTED for topic in topics)
         return is_open and (bool(request.topics) or self._context.link(request.name).is_promoted)
@@ -218,6 +235,7 @@ class SwitchService:
     async def _promote(
         self, request: SwitchRequest, source: Source, is_trial: bool
     ) -> SwitchReport:
+        """Attempt a promotion. If it is refused, undo it and report the obstacles."""
         context, name = self._context, request.name
         runner = self._runners.of(name)
         denials = tuple(
@@ -266,32 +284,32 @@ class SwitchService:
         """
         context, group_differences = self._context, Differences(OFFSETS)
         try:
-            found = await self._differences(request.name, request.topics)
+            differences = await self._differences(request.name, request.topics)
         except ProtocolError:  # a broken runner must not prevent a failover
-            found = []
+            differences = []
             group_differences.add(SYNC_STATE_UNKNOWN_TEXT)
-        local = await read_local_groups(
+        local_groups = await read_local_groups(
             context, select_topics(context.state, request.name, request.topics)
         )
         warned = (
             difference
-            for difference in found
+            for difference in differences
             if difference.text.startswith(GROUPS_CONSUMED_LOCALLY_TEXT)
         )
         group_differences.add(
             f"{GROUPS_CONSUMED_LOCALLY_TEXT}, and may skip or repeat records: {{}}.",
-            *local.consumed_locally.difference(*(difference.names for difference in warned)),
+            *local_groups.consumed_locally.difference(*(difference.names for difference in warned)),
             severity=WARNING,
         )
-        if not local.is_complete:
+        if not local_groups.is_complete:
             group_differences.add("Not every broker reports which groups have read here.")
         # The report has the exact ends of the topics that lag.
-        found = [
+        differences = [
             difference
-            for difference in found
+            for difference in differences
             if (difference.kind, difference.severity) != (RECORDS, NOTE)
         ]
-        return (*group_differences, *map(_reword_for_failover, found))
+        return (*group_differences, *map(_reword_for_failover, differences))
 
     def _write_denial_obstacles(self, names: Collection[str]) -> Iterator[str]:
         """Yield an obstacle if an ACL denies writes on these topics to all users."""
@@ -323,6 +341,7 @@ class SwitchService:
         return replace(report, obstacles=_truncate_obstacles(report.obstacles), notes=notes)
 
     async def _describe(self, call: AdminCall) -> LinkPromotion:
+        """Return the link's promotion state, which the other cluster reads for a reversal."""
         link = self._context.link(call.arguments(Selection).name)
         topics = select_topics(self._context.state, link.name)
         visible = {name: topic for name, topic in topics.items() if call.may_see_topic(name)}

@@ -94,14 +94,15 @@ class LogTailReader:
 
         Returns the last responses and faults. Leaders abort the open transactions of each topic in
         `aborting`, unless the topic's revision has changed. With `while_copying`, the wait restarts
-        whenever bytes arrive for a faulty partition.
+        whenever bytes arrive for a faulty partition. `fault_of` returns a tail's fault, or "" if
+        the partition is ready.
         """
         context = self._context
         deadline_ms = context.clock.now_ms() + wait_ms
         revisions = {topic.topic_id.hex(): topic.revision for topic in aborting}
         tails: dict[TopicPartition, LogTail] = {}
         while True:
-            before = tails
+            previous_tails = tails
             tails = await self._read((context.metadata.offset, link_name, [*topics], revisions))
             faults: Faults = {}
             for name in topics:
@@ -111,13 +112,19 @@ class LogTailReader:
                     fault = fault_of(tail) if tail else "no leader responds; run 'ottla doctor'"
                     if fault:
                         faults[name, index] = fault
-            if while_copying and any(_has_advanced(before.get(k), tails.get(k)) for k in faults):
+            if while_copying and any(
+                _has_advanced(previous_tails.get(k), tails.get(k)) for k in faults
+            ):
                 deadline_ms = context.clock.now_ms() + wait_ms
             if not faults or context.clock.now_ms() >= deadline_ms:
                 return tails, faults
             await asyncio.sleep(POLL_MS / 1000)
 
     async def _read(self, arguments: object) -> dict[TopicPartition, LogTail]:
+        """Ask all live brokers for tails.
+
+        Keep those that come from the partition's current leader.
+        """
         context = self._context
         tails: dict[TopicPartition, LogTail] = {}
 
@@ -140,6 +147,10 @@ class LogTailReader:
         return tails
 
     async def _serve(self, arguments: Any) -> list[LogTail]:
+        """Return the tails of the requested partitions that this broker leads.
+
+        Abort transactions if asked.
+        """
         context = self._context
         metadata_offset, link_name, topics, revisions = arguments
         await context.metadata.wait_offset(metadata_offset, CALL_MS_MAX)

@@ -88,14 +88,14 @@ def read_group_settings(
 
     If the source does not list the groups that have settings, the `known` groups are read.
     """
-    connection, found = cluster.control(), SourceGroupSettings()
+    connection, settings = cluster.control(), SourceGroupSettings()
     if not connection.serves(ApiKey.DESCRIBE_GROUPS, _DESCRIBE_GROUPS_OF_KAFKA_4):
         return SourceGroupSettings(is_supported=False)
     if connection.serves(ApiKey.LIST_CONFIG_RESOURCES, 1):
         request = ListConfigResourcesRequest([ResourceKind.GROUP])
         listed = cluster.ask(ApiKey.LIST_CONFIG_RESOURCES, request, ListConfigResourcesResponse)
         if not listed.error_code:
-            known, found.is_complete = (
+            known, settings.is_complete = (
                 [resource.resource_name for resource in listed.config_resources],
                 True,
             )
@@ -105,21 +105,25 @@ def read_group_settings(
     responses = connection.request_all(ApiKey.DESCRIBE_CONFIGS, requests, DescribeConfigsResponse)
     for group in (result for response in responses for result in response.results):
         if group.error_code:
-            found.errors[group.resource_name] = group.error_code
+            settings.errors[group.resource_name] = group.error_code
         else:
             own_configs = (
                 config
                 for config in group.configs
                 if config.config_source == _DYNAMIC_GROUP_CONFIG_SOURCE
             )
-            found.by_group[group.resource_name] = {
+            settings.by_group[group.resource_name] = {
                 config.name: config.value or "" for config in own_configs
             }
-    return found
+    return settings
 
 
 class ClientSettingsSync:
-    """One round of copying group settings and quotas. A dry run reports what it would change."""
+    """One round of copying group settings and quotas. A dry run reports what it would change.
+
+    A *subject* is the text that names a group's settings or an entity's quotas. `present` are its
+    local values, and `wanted` are the source's.
+    """
 
     def __init__(
         self, context: MirrorContext, link: MirrorLink, scope: LinkScope, *, is_trial: bool
@@ -130,8 +134,11 @@ class ClientSettingsSync:
         self._is_trial = is_trial
         self._differences = Differences(SETTINGS)
         self._may_be_rebuilt: bool | None = None
+        # The marks of the local values that a reversal has asked this link to keep.
         self._marks = digests_of_kept_local_entries(link, SETTINGS)
+        # The marks that still apply after this round.
         self._kept_marks: set[str] = set()
+        # The marks of the values that this round has not copied.
         self._declined_marks: set[str] = set()
         self._has_read_all = True
         self.group_count = 0
@@ -241,6 +248,7 @@ class ClientSettingsSync:
                 self._declined_marks.add(short_digest(subject, present))
 
     def _report_unread(self, source_settings: SourceGroupSettings) -> None:
+        """Report the groups whose settings could not be read at the source."""
         if not source_settings.is_complete:
             self._differences.add(
                 "The settings of groups without offsets are not copied. That needs Kafka 4.1 or "
@@ -330,6 +338,9 @@ class ClientSettingsSync:
                 self._declined_marks.add(short_digest(_quota_subject(entity), present))
 
     async def _read_quotas(self, source: Source) -> dict[QuotaEntity, dict[str, float]] | None:
+        """Return the source's quotas that Ottla supports, or None if the source refuses to list
+        them.
+        """
         try:
             listed = await source.call(quotas.describe_quotas, quotas.QuotaEntity({}))
         except SourceError as error:
@@ -340,18 +351,18 @@ class ClientSettingsSync:
                 reason = missing_right_text("DescribeConfigs", "the cluster")
             self._differences.add(f"Quotas are not copied: {reason}.")
             return None
-        found = {}
+        source_quotas = {}
         for described, values in paced(listed):
             names = described.names
             entity = tuple((kind, names[kind]) for kind in QUOTA_TYPES if kind in names)
-            known = values.keys() & (QUOTAS | QUOTAS_OF_ADDRESSES)
-            if len(entity) < len(names) or len(known) < len(values):
+            supported_keys = values.keys() & (QUOTAS | QUOTAS_OF_ADDRESSES)
+            if len(entity) < len(names) or len(supported_keys) < len(values):
                 self._differences.add(
                     "Ottla lacks a kind of quota that these have: {}.", str(described)
                 )
             if len(entity) == len(names):
-                found[entity] = {key: values[key] for key in known}
-        return found
+                source_quotas[entity] = {key: values[key] for key in supported_keys}
+        return source_quotas
 
 
 def _config_changes(values: Mapping[str, str]) -> list[ConfigChange]:

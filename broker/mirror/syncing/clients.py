@@ -39,6 +39,7 @@ class ChangeTracker(Generic[Key]):
         self._seen: dict[Key, tuple[int, int | None]] = {}
 
     def note(self, values: Mapping[Key, int], now_ms: int) -> None:
+        """Record the current values, and forget the keys that are missing from them."""
         seen = {}
         for key, value in values.items():
             before = self._seen.get(key, (value, None))
@@ -83,15 +84,15 @@ def find_groups(cluster: Cluster, topics: Collection[str]) -> list[SourceClient]
     by_broker = query_coordinators(cluster, read_members, faults)
     if faults:  # a partial list would look complete
         raise SourceError(ErrorCode.COORDINATOR_NOT_AVAILABLE, faults[0])
-    found = []
+    clients = []
     for group in (group for groups in by_broker for group in groups):
         used = tuple(sorted(name for name in group.topics if name in topics))
         if used or not (group.topics or group.is_stable):
             members = tuple(sorted(group.members)[:MEMBERS_MAX])
-            found.append(
+            clients.append(
                 SourceClient(kind="group", name=group.group_id, topics=used, members=members)
             )
-    return sorted(found, key=lambda client: client.name)
+    return sorted(clients, key=lambda client: client.name)
 
 
 def _find_producers(
@@ -100,6 +101,10 @@ def _find_producers(
     grown: Mapping[TopicPartition, int],
     timestamp_ms: int,
 ) -> list[SourceClient]:
+    """Return the recent producers.
+
+    A log that grew without a known producer yields a nameless one.
+    """
     partitions = [
         (name, partition.index)
         for name, topic in read_topics(cluster, topics).found.items()

@@ -58,6 +58,7 @@ class Findings:
     locally_consumed_groups: set[str] = field(default_factory=set)
     """The groups that have consumed here, and keep their own offsets."""
     forbidden_groups: set[str] = field(default_factory=set)
+    """The groups whose offsets the link's user may not read at the source."""
     extra_groups: set[str] = field(default_factory=set)
     """The groups with offsets here that the link has not read at the source."""
     may_hide_groups: bool = False
@@ -86,6 +87,10 @@ class Findings:
         self.forbidden_groups |= groups.found.forbidden
 
     def update_local_groups(self, local: LocalGroups, groups: CopiedGroups) -> None:
+        """Update `extra_groups`.
+
+        If a local coordinator did not respond, the earlier ones are kept too.
+        """
         source_offsets = groups.found.offsets
         extra = {
             name
@@ -111,17 +116,17 @@ class Findings:
         yield from plan_differences(self.plan)
 
     def _group_differences(self, link: MirrorLink) -> Differences:
-        found = Differences(OFFSETS)
+        differences = Differences(OFFSETS)
         if not link.syncs_groups:
-            found.add("The link copies no offsets of groups.")
-            return found
-        found.add(
+            differences.add("The link copies no offsets of groups.")
+            return differences
+        differences.add(
             f"the offsets of {{}} are not copied: {missing_right_text('Describe', 'these groups')}",
             *self.forbidden_groups,
             severity=PROBLEM,
             remedy=f"or use {exclude_groups_command(link, sorted(self.forbidden_groups))}",
         )
-        found.add(
+        differences.add(
             f"{GROUPS_CONSUMED_LOCALLY_TEXT}, and keep offsets that differ from the source's: "
             f"{{}}.",
             *self.locally_consumed_groups,
@@ -131,25 +136,26 @@ class Findings:
         )
         extra = self.extra_groups - self.locally_consumed_groups
         hidden = {name for name in extra if self.may_hide_groups and link.selects_group(name)}
-        found.add(
+        differences.add(
             "The source may hide these groups, so their offsets here may be outdated: {}.",
             *hidden,
             severity=WARNING,
             remedy="At the source, grant the link's user Describe on them and on the cluster.",
         )
-        found.add(
+        differences.add(
             "These groups have offsets here that the link excludes, or that the source lacks: {}.",
             *(extra - hidden),
             remedy="Delete a group here if it must not continue from them.",
         )
-        found.add(
+        differences.add(
             "The link excludes the groups {}. Their offsets here are missing or outdated.",
             *link.excluded_groups,
         )
-        return found
+        return differences
 
 
 def skipped_topics(link: MirrorLink, plan: TopicPlan, schemas_topic: str) -> Iterator[Difference]:
+    """Yield one difference for each reason why selected topics cannot be copied."""
     by_reason = defaultdict(list)
     for name, reason in sorted(plan.skipped.items()):
         by_reason[reason].append(name)

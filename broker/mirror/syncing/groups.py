@@ -52,6 +52,8 @@ _CONFIRM_CALL: Final = "groups.confirm"
 
 
 class GroupCopy(NamedTuple):
+    """The offsets of one group, as they are sent to its coordinator."""
+
     group_id: str
     is_share: bool
     offsets: list[OffsetCopy]
@@ -62,6 +64,7 @@ class CopiedGroups:
     """The result of one round of copying group offsets."""
 
     found: SourceGroups = field(default_factory=SourceGroups)
+    """The groups and offsets that were read at the source."""
     names: Collection[str] = ()
     """The topics that were read."""
     kept: set[str] = field(default_factory=set)
@@ -81,6 +84,7 @@ class CopiedGroups:
         return [fault for fault in self.faults if fault not in refusals]
 
     def has_stored(self, group_id: str, commits: Commits) -> bool:
+        """Return whether this round has stored exactly these offsets for the group."""
         is_exact = group_id not in self.kept and group_id not in self.groups_ahead_of_copied_records
         return is_exact and self.found.offsets.get(group_id) == commits
 
@@ -118,44 +122,47 @@ class GroupCopier:
         if previous is None or previous.topics != copies or now_ms >= previous.next_full_round_ms:
             previous = CopiedGroups(next_full_round_ms=now_ms + FULL_ROUND_INTERVAL_MS)
         is_full = not previous.topics
-        found = await source.call(
+        source_groups = await source.call(
             read_groups,
             link.selects_group,
             names.__contains__,
             require_stable=is_final,
             checks_coordinators=is_full,
         )
-        due = {
+        changed_groups = {
             group_id: commits
-            for group_id, commits in paced(found.offsets.items())
+            for group_id, commits in paced(source_groups.offsets.items())
             if not previous.has_stored(group_id, commits)
         }
         result = CopiedGroups(
-            found, names, faults=[*found.faults], next_full_round_ms=previous.next_full_round_ms
+            source_groups,
+            names,
+            faults=[*source_groups.faults],
+            next_full_round_ms=previous.next_full_round_ms,
         )
         if not is_full:
-            names = {name for commits in due.values() for name, _ in paced(commits)}
+            names = {name for commits in changed_groups.values() for name, _ in paced(commits)}
         # List the topics after reading the offsets, so that no offset of a recreated topic reaches
         # the copy of the former topic.
         listed = (await source.topics(names)).found if names else {}
-        valid = {
+        valid_topics = {
             name for name in names & listed.keys() if not is_recreated(copies[name], listed[name])
         }
         if is_final:
             result.faults += [
-                f"the source does not report topic '{name}'" for name in names - valid
+                f"the source does not report topic '{name}'" for name in names - valid_topics
             ]
         partitions = {
             (name, index)
-            for commits in due.values()
+            for commits in changed_groups.values()
             for name, index in paced(commits)
-            if name in valid and index < len(listed[name].partitions)
+            if name in valid_topics and index < len(listed[name].partitions)
         }
         ends = await (source.offsets(partitions) if is_final else self._high_watermarks(partitions))
         if ends:
             await context.groups.topic.ensure()
         by_broker: dict[int | None, list[GroupCopy]] = defaultdict(list)
-        for group_id, commits in due.items():
+        for group_id, commits in changed_groups.items():
             offsets = [
                 OffsetCopy(*key, copies[key[0]].since_timestamp_ms, *commit, ends[key])
                 for key, commit in paced(commits.items())
@@ -164,11 +171,11 @@ class GroupCopier:
             if any(offset.offset > offset.end_offset for offset in offsets):
                 result.groups_ahead_of_copied_records.add(group_id)
             if offsets and (owner := context.groups.partition_of(group_id)) is not None:
-                group = GroupCopy(group_id, group_id in found.shares, offsets)
+                group = GroupCopy(group_id, group_id in source_groups.shares, offsets)
                 by_broker[owner.leader_id].append(group)
         await asyncio.gather(*(self._send(link, *item, result) for item in by_broker.items()))
         if not result.faults and not is_final:
-            incomplete = (names - valid) | {name for name, _ in partitions - ends.keys()}
+            incomplete = (names - valid_topics) | {name for name, _ in partitions - ends.keys()}
             result.topics = {name: copies[name] for name in copies.keys() - incomplete}
             if is_full:
                 await self._send_confirmation(result.topics)
@@ -193,6 +200,7 @@ class GroupCopier:
     async def _send(
         self, link: MirrorLink, broker_id: int | None, groups: list[GroupCopy], result: CopiedGroups
     ) -> None:
+        """Send the groups to their coordinator, and add its faults and kept groups to `result`."""
         if broker_id is None:
             result.faults.append("some groups have no coordinator here; run 'ottla doctor'")
             return
@@ -230,6 +238,10 @@ class GroupCopier:
         self._context.groups.confirm_mirrored_offsets(topics)
 
     async def _store(self, arguments: Any) -> Mapping[str, list[str]]:
+        """Store the received offsets.
+
+        Return the faults, and the groups that keep their own offsets.
+        """
         link = self._context.link(arguments[0])
         result: dict[str, list[str]] = {"kept": [], "faults": []}
 
@@ -253,12 +265,17 @@ class GroupCopier:
     async def _store_share(
         self, link: MirrorLink, group_id: str, offsets: Sequence[OffsetCopy]
     ) -> bool:
+        """Store a share group's start offsets.
+
+        Return False if the group keeps offsets of its own.
+        """
         shares = self._context.share_groups.open()
         wanted = {(copy.topic, copy.partition) for copy in offsets}
         states = await shares.read_states(group_id, lambda *key: key in wanted)
         view = self._context.groups.topics_view()
         changes, is_equal = {}, True
         for copy in offsets:
+            # A `period` is the time at which the mirroring of the topic began.
             if view.mirror_period_by_topic.get(copy.topic) != copy.period:
                 raise ProtocolError(ErrorCode.NOT_COORDINATOR, "a mirrored topic has changed")
             key = ShareKey(group_id, view.topics[copy.topic][0], copy.partition)

@@ -32,16 +32,19 @@ def find_topics_and_groups_hidden_at_source(
     """Report the topics and groups that the source may hide. `topics` are names of some topics that
     exist at the source.
     """
-    found = Differences(TOPICS)
+    differences = Differences(TOPICS)
     has_wildcard = any(not {*pattern}.isdisjoint("*?[") for pattern in link.topics or ["*"])
     if has_wildcard and is_ottla(cluster, topics) and hides(cluster.control(), Listing.TOPICS):
         reason = missing_right_text("Describe", "some topics")
         if link.excluded_topics or {*link.topics} - {"*"}:
-            found.add(f"Topics that match the patterns may be hidden: {reason}.")
+            differences.add(f"Topics that match the patterns may be hidden: {reason}.")
         else:
             remedy = f"or leave them out with {exclude_topics_command(link, ['PATTERN'])}"
-            found.add(f"topics may be missing: {reason}", severity=PROBLEM, remedy=remedy)
-    return [*found, *as_notes(OFFSETS, hidden_groups_notes(cluster) if link.syncs_groups else ())]
+            differences.add(f"topics may be missing: {reason}", severity=PROBLEM, remedy=remedy)
+    return [
+        *differences,
+        *as_notes(OFFSETS, hidden_groups_notes(cluster) if link.syncs_groups else ()),
+    ]
 
 
 def is_ottla(cluster: Cluster, topics: Sequence[str]) -> bool:

@@ -56,6 +56,7 @@ def digests_of_kept_local_entries(link: MirrorLink, kind: str) -> set[str]:
 
 
 def notes_for_digests(kind: str, *, declined: Iterable[str], kept: Iterable[str]) -> dict[str, str]:
+    """Return the notes `declined.KIND` and `kept.KIND` with these marks."""
     return {
         f"declined.{kind}": " ".join(sorted(declined)[:DIGESTS_MAX]),
         f"kept.{kind}": " ".join(sorted(kept)[:DIGESTS_MAX]),
@@ -63,6 +64,7 @@ def notes_for_digests(kind: str, *, declined: Iterable[str], kept: Iterable[str]
 
 
 def stored_findings(link: MirrorLink, kind: str) -> list[Difference]:
+    """Return the differences of this kind that are stored in the link's notes."""
     return [
         *from_json(tuple[Difference, ...], json.loads(link.notes.get(f"findings.{kind}", "[]")))
     ]

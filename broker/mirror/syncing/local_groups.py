@@ -34,25 +34,28 @@ class LocalGroups:
     consumed_locally: set[str] = field(default_factory=set)
     """The groups that have consumed here."""
     is_complete: bool = True
+    """Whether all live brokers have responded."""
 
 
 async def read_local_groups(context: MirrorContext, topics: Collection[str]) -> LocalGroups:
-    found = LocalGroups()
+    local_groups = LocalGroups()
 
     async def read_from_broker(broker_id: int) -> None:
         try:
-            counts, moved = await context.call(broker_id, _COUNT_CALL, [*topics], CALL_MS_MAX)
+            counts, consumed_locally = await context.call(
+                broker_id, _COUNT_CALL, [*topics], CALL_MS_MAX
+            )
         # The broker is down, is loading its groups, or has an earlier release.
         except ProtocolError:
-            found.is_complete = False
+            local_groups.is_complete = False
         else:
-            found.counts.update(counts)
-            found.consumed_locally.update(moved)
+            local_groups.counts.update(counts)
+            local_groups.consumed_locally.update(consumed_locally)
 
     await asyncio.gather(
         *(read_from_broker(i) for i, broker in context.state.brokers.items() if not broker.fenced)
     )
-    return found
+    return local_groups
 
 
 def serve_local_groups(context: MirrorContext) -> None:
@@ -62,6 +65,7 @@ def serve_local_groups(context: MirrorContext) -> None:
 async def _count_offsets(
     context: MirrorContext, topics: set[str]
 ) -> tuple[Counter[str], list[str]]:
+    """Return each group's number of offsets in `topics`, and the groups that have consumed here."""
     listed = await context.groups.list_groups()
     counts, consumed_locally = Counter[str](), []
     for start in range(0, len(listed), GROUPS_AT_ONCE):

@@ -58,11 +58,11 @@ async def compare_client_settings(
     is_reversal: bool = False,
 ) -> list[Difference]:
     """Compare rights, quotas and group settings as if `topics` had copies. Raises SourceError."""
-    found = await source.call(find_topics_and_groups_hidden_at_source, link, [*topics])
+    differences = await source.call(find_topics_and_groups_hidden_at_source, link, [*topics])
     group_ids: Collection[str] = ()
     if link.syncs_groups:
         groups = await source.call(read_groups, link.selects_group, {*topics}.__contains__)
-        found += [_copy_failure(OFFSETS, fault) for fault in groups.faults[:1]]
+        differences += [_copy_failure(OFFSETS, fault) for fault in groups.faults[:1]]
         group_ids = groups.offsets
     scope = LinkScope.of(
         context, link, new_topics=topics, groups=group_ids, is_reversal=is_reversal
@@ -71,16 +71,16 @@ async def compare_client_settings(
         moved = Differences(OFFSETS)
         text = "These groups take the other cluster's offsets, even if that rewinds them: {}."
         moved.add(text, *group_ids, severity=WARNING)
-        found += moved
+        differences += moved
     try:
-        found += await sync_rights(context, link, source, scope, is_trial=True)
+        differences += await sync_rights(context, link, source, scope, is_trial=True)
     except ProtocolError as error:
-        found.append(_copy_failure(RIGHTS, sentence(error)))
+        differences.append(_copy_failure(RIGHTS, sentence(error)))
     try:
-        found += await ClientSettingsSync(context, link, scope, is_trial=True).sync(source)
+        differences += await ClientSettingsSync(context, link, scope, is_trial=True).sync(source)
     except ProtocolError as error:
-        found.append(_copy_failure(SETTINGS, sentence(error)))
-    return found
+        differences.append(_copy_failure(SETTINGS, sentence(error)))
+    return differences
 
 
 def _copy_failure(kind: str, reason: str) -> Difference:
@@ -89,24 +89,24 @@ def _copy_failure(kind: str, reason: str) -> Difference:
 
 async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> Preview:
     sync = TopicSync(context)
-    found = await sync.list_topics(link, source)
-    link = replace(link, source_cluster_id=found.cluster_id)
+    listing = await sync.list_topics(link, source)
+    link = replace(link, source_cluster_id=listing.cluster_id)
     notes = await source.call(_check_brokers)
-    plan = await sync.plan(link, source, found)
+    plan = await sync.plan(link, source, listing)
     names = sorted(
         {topic.name for topic in plan.new}
-        | mirroring_topics(context, link.name).keys() & found.found.keys()
+        | mirroring_topics(context, link.name).keys() & listing.found.keys()
     )
     if forbidden := await source.call(unreadable_topics, names):
         notes.append(
             f"Records cannot be copied: {missing_right_text('Read', join_names(forbidden))}."
         )
-    if not found.found:
+    if not listing.found:
         notes.append("The source has no topic on which the link's user has the right Describe.")
     notes += map(
         str, [*plan_differences(plan), *await compare_client_settings(context, link, source, names)]
     )
-    return Preview(found.cluster_id, names, plan.skipped, notes)
+    return Preview(listing.cluster_id, names, plan.skipped, notes)
 
 
 def _check_brokers(cluster: Cluster) -> list[str]:

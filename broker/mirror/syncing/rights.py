@@ -49,35 +49,46 @@ async def sync_rights(
     context: MirrorContext, link: MirrorLink, source: Source, scope: LinkScope, *, is_trial: bool
 ) -> list[Difference]:
     """Copy the rights once, and return what still differs. Raises ProtocolError."""
-    found, source_acls = Differences(RIGHTS), None
+    differences, source_acls = Differences(RIGHTS), None
     if not link.syncs_rights:
-        found.add("The link copies no rights or quotas.")
-        return [*found]
+        differences.add("The link copies no rights or quotas.")
+        return [*differences]
     try:
         source_acls = await source.call(describe_acls, AclFilter())
     except SourceError as error:
         if error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
             text = f"rights are not copied: {missing_right_text('Describe', 'the cluster')}"
-            found.add(
+            differences.add(
                 text, severity=PROBLEM, remedy=f"or use {option_command(link, '--no-rights')}"
             )
-            return [*found]
+            return [*differences]
         if error.code not in (ErrorCode.SECURITY_DISABLED, ErrorCode.UNSUPPORTED_VERSION):
             raise
     principals = await source.call(_source_principals)
     if source_acls and not context.has_authorizer:
-        found.add("This cluster has no authorizer: rights are not copied, and everybody may read.")
+        differences.add(
+            "This cluster has no authorizer: rights are not copied, and everybody may read."
+        )
     elif source_acls is None and context.has_authorizer:
-        found.add("The source has no authorizer. Grant its clients their rights here.")
+        differences.add("The source has no authorizer. Grant its clients their rights here.")
     elif source_acls is not None and context.has_authorizer:
         local_acls = [*context.state.acls]
-        plan = await asyncio.to_thread(plan_rights, link, source_acls, local_acls, scope, found)
+        plan = await asyncio.to_thread(
+            plan_rights, link, source_acls, local_acls, scope, differences
+        )
+        # Before removing anything, plan again with the topics that the source has lost. A rebuilt
+        # source lacks ACLs that nobody has revoked.
         if plan.removed:
-            scope, found = await with_lost_topics(context, link, source, scope), Differences(RIGHTS)
-            plan = await asyncio.to_thread(plan_rights, link, source_acls, local_acls, scope, found)
+            scope, differences = (
+                await with_lost_topics(context, link, source, scope),
+                Differences(RIGHTS),
+            )
+            plan = await asyncio.to_thread(
+                plan_rights, link, source_acls, local_acls, scope, differences
+            )
         principals.update(plan.principals)
         if is_trial:
-            _report_plan(link, plan, found)
+            _report_plan(link, plan, differences)
         else:
             notes = notes_for_digests(RIGHTS, declined=plan.declined, kept=plan.kept)
             await store_notes(context, link, notes)
@@ -86,13 +97,13 @@ async def sync_rights(
             guarded = {
                 name for acl in paced(source_acls) for name in covered_topics(acl, scope.mirrored)
             }
-            found.add(
+            differences.add(
                 "The source has no ACL for these topics, so allow.everyone.if.no.acl.found opens "
                 "them to everybody here: {}.",
                 *({*scope.mirrored} - guarded),
             )
-    _report_users(context, link, principals, found)
-    return [*found]
+    _report_users(context, link, principals, differences)
+    return [*differences]
 
 
 async def copy_denials_to_aside_name(context: MirrorContext, name: str, aside_name: str) -> None:
@@ -107,43 +118,45 @@ async def copy_denials_to_aside_name(context: MirrorContext, name: str, aside_na
 
 async def report_acls_exposing_renamed_copies(context: MirrorContext) -> Differences:
     """Report ACLs that grant access to a former copy only because `--copy-anew` has renamed it."""
-    found, names = Differences(RIGHTS), [*filter(is_set_aside_name, context.state.topic_ids)]
+    differences, names = Differences(RIGHTS), [*filter(is_set_aside_name, context.state.topic_ids)]
     if names and context.has_authorizer:
         rights = acls_exposing_renamed_copies([*context.state.acls], names)
-        found.add(
+        differences.add(
             "These rights cover the new name of a stopped copy, but not its former name: {}.",
             *await asyncio.to_thread(lambda: [*map(str, rights)]),
             severity=WARNING,
             remedy="Deny those users the topic whose name has '.stopped-' here.",
         )
-    return found
+    return differences
 
 
-def _report_plan(link: MirrorLink, plan: RightsPlan, found: Differences) -> None:
+def _report_plan(link: MirrorLink, plan: RightsPlan, differences: Differences) -> None:
+    """Report what a dry run would add and remove."""
     removal = "The source lacks these rights, so the link removes them here: {}."
     remedy = "To keep one, add it at the source."
-    found.add(removal, *map(str, paced(plan.removed)), severity=WARNING, remedy=remedy)
+    differences.add(removal, *map(str, paced(plan.removed)), severity=WARNING, remedy=remedy)
     if link.revision or link.generation:
         addition = "The link has yet to add these rights here: {}."
         remedy = "If one must not apply, remove it at the source."
-        found.add(addition, *map(str, paced(plan.added)), severity=WARNING, remedy=remedy)
+        differences.add(addition, *map(str, paced(plan.added)), severity=WARNING, remedy=remedy)
 
 
 def _report_users(
-    context: MirrorContext, link: MirrorLink, principals: Collection[str], found: Differences
+    context: MirrorContext, link: MirrorLink, principals: Collection[str], differences: Differences
 ) -> None:
-    known = {user for user, _ in context.state.scram_credentials} | {link.security.user}
+    """Report the source's users that have no password here, and its groups of users."""
+    local_users = {user for user, _ in context.state.scram_credentials} | {link.security.user}
     missing = []
     for principal in paced(principals):
         name = principal.partition(":")[2]
         if principal.startswith(GROUP_PREFIX):
-            found.add("The members of these groups of users are not copied: {}.", name)
+            differences.add("The members of these groups of users are not copied: {}.", name)
         # A name with "=" comes from a certificate.
-        elif name not in known and name not in _SPECIAL_PRINCIPALS and "=" not in name:
+        elif name not in local_users and name not in _SPECIAL_PRINCIPALS and "=" not in name:
             missing.append(name)
     if missing:
         command = sentence_command("user", "add", min(missing))
-        found.add(
+        differences.add(
             "Passwords cannot be copied, and these users have none here: {}. Unless they use a "
             f"certificate or a token, add each as in {command}.",
             *missing,

@@ -116,7 +116,12 @@ def plan_rights(
 
 
 class _Planner:
-    """Computes a `RightsPlan` from the source's ACLs and the local ones."""
+    """Computes a `RightsPlan` from the source's ACLs and the local ones.
+
+    `scope` divides the local topics. The link copies `mirrored`, and the source has deleted or
+    recreated those in `lost`. `others` are the remaining local topics, of which applications use
+    `served`.
+    """
 
     def __init__(
         self,
@@ -145,10 +150,11 @@ class _Planner:
         wanted = self._wanted_acls()
         added = {acl for acl in wanted - self._local_acls if self._may_change(acl)}
         extra = {*filter(self._is_synced, self._local_acls - wanted - self._source_acls)}
-        kept, guards = self._never_copied_acls(extra)
-        added |= guards
-        extra -= kept.keys() | guards
+        kept, guarding_denials = self._never_copied_acls(extra)
+        added |= guarding_denials
+        extra -= kept.keys() | guarding_denials
         removed = {acl for acl in extra if self._may_change(acl) and self._may_remove(acl)}
+        # The entries that the source may have lost with its topics, rather than revoked.
         in_doubt = removed if self._is_source_rebuilt(removed) else {*filter(_is_denial, removed)}
         removed = removed - self._acls_of_lost_topics(in_doubt)
         for acl in removed:
@@ -158,9 +164,9 @@ class _Planner:
                     literal_acl(acl, name) for name in covered_topics(acl, self._scope.lost)
                 )
             self._check_count(added)
-        after = (self._local_acls | added) - removed
-        local_only = after - wanted - self._source_acls - kept.keys()
-        removed -= self._needed_denials(removed, local_only, self._source_acls - after)
+        resulting_acls = (self._local_acls | added) - removed
+        local_only = resulting_acls - wanted - self._source_acls - kept.keys()
+        removed -= self._needed_denials(removed, local_only, self._source_acls - resulting_acls)
         added |= self._initial_link_user_rights()
         self._report_local(added)
         self._report_lost_denials(wanted)
@@ -248,6 +254,7 @@ class _Planner:
         return acl.principal in self._local_principals or stops_all_writes(acl)
 
     def _is_selected(self, acl: Acl) -> bool:
+        """Return whether the entry applies to resources that the link mirrors or selects."""
         if covered_topics(acl, self._scope.mirrored):
             return True
         if acl.resource is ResourceType.TOPIC and is_set_aside_name(acl.name):
@@ -259,6 +266,9 @@ class _Planner:
         return not self._is_cluster_specific(acl) and self._is_selected(acl)
 
     def _wanted_acls(self) -> set[Acl]:
+        """Return the source's entries that this cluster should have, with patterns split where
+        needed.
+        """
         scope, wanted = self._scope, set[Acl]()
         for acl in filter(self._is_synced, self._source_acls):
             if acl in self._local_acls or not covered_topics(acl, scope.others):
@@ -281,6 +291,7 @@ class _Planner:
             if right.resource is ResourceType.TOPIC and not _is_denial(right)
         )
         names = sorted({right.name for right in topics if _prefix(right) is None})
+        # Also copy the parts of other denials that limit the wanted rights.
         for acl in self._source_acls - wanted:
             if _is_denial(acl) and not self._is_cluster_specific(acl):
                 parts = [
@@ -303,6 +314,10 @@ class _Planner:
         return True
 
     def _may_remove(self, acl: Acl) -> bool:
+        """Return whether the entry may be removed.
+
+        If other topics or links may need it, report it.
+        """
         scope = self._scope
         if covered_topics(acl, scope.mirrored):
             is_needed = _is_denial(acl) and bool(covered_topics(acl, scope.others))
@@ -414,21 +429,27 @@ class _Planner:
         return {acl for acl in reading if not covered_topics(acl, self._scope.others)}
 
     def _report_local(self, added: set[Acl]) -> None:
-        found = self._differences
+        """Report the differing entries that each cluster manages for itself."""
+        differences = self._differences
         for acl in self._source_acls ^ (self._local_acls | added):
             if acl.resource is ResourceType.CLUSTER:
                 if acl.principal != self._user:
-                    found.add("Rights on the cluster itself are not copied: {}.", acl.principal)
+                    differences.add(
+                        "Rights on the cluster itself are not copied: {}.", acl.principal
+                    )
             elif not self._is_cluster_specific(acl) or not self._is_selected(acl):
                 continue
             elif not stops_all_writes(acl):
-                found.add(_CLUSTER_SPECIFIC_RIGHTS_TEXT, acl.principal)
+                differences.add(_CLUSTER_SPECIFIC_RIGHTS_TEXT, acl.principal)
             elif acl in self._source_acls:
-                found.add("The source denies Write to all users. That is not copied: {}.", acl.name)
+                differences.add(
+                    "The source denies Write to all users. That is not copied: {}.", acl.name
+                )
             else:
-                found.add(f"{DENIED_ONLY_HERE_TEXT}: {{}}.", acl.name)
+                differences.add(f"{DENIED_ONLY_HERE_TEXT}: {{}}.", acl.name)
 
     def _report_lost_denials(self, wanted: set[Acl]) -> None:
+        """Report the source's denials that are not copied, although they limit a copied right."""
         rights = [acl for acl in wanted if not _is_denial(acl)]
         for denial in filter(_is_denial, self._source_acls - self._local_acls):
             if denial.principal in self._local_principals and any(
@@ -518,6 +539,7 @@ def acls_exposing_renamed_copies(acls: Collection[Acl], topics: Iterable[str]) -
 
 
 def stops_all_writes(acl: Acl) -> bool:
+    """Return whether the entry denies Write on topics to all users from all hosts."""
     is_for_all = (acl.principal, acl.host) == (EVERYONE, WILDCARD)
     is_writing = (acl.resource, acl.operation) == (ResourceType.TOPIC, Operation.WRITE)
     return _is_denial(acl) and is_for_all and is_writing
@@ -533,6 +555,7 @@ def covered_topics(acl: Acl, topics: Sequence[str]) -> Sequence[str]:
 
 
 def literal_acl(acl: Acl, name: str) -> Acl:
+    """Return the same entry for exactly one resource name."""
     return replace(acl, pattern=PatternType.LITERAL, name=name)
 
 

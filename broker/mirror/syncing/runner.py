@@ -69,6 +69,7 @@ PAUSE_MS_MAX: Final = 30_000
 which is mostly waiting for the source.
 """
 CLIENTS_SECONDS_MAX: Final = 4.0
+"""How long `clients` waits for the search for applications that still use the source."""
 CLIENTS_AGE_MS_MAX: Final = 30_000
 
 
@@ -150,6 +151,7 @@ class LinkRunner:
 
     @property
     def skipped(self) -> dict[str, str]:
+        """Why each selected topic without a copy is left out, by name."""
         return self._findings.plan.skipped
 
     @property
@@ -201,7 +203,7 @@ class LinkRunner:
         Returns the groups that have consumed in this cluster and keep their own offsets. Raises
         ProtocolError if anything could not be copied.
         """
-        before = self._partition_counts(topics)
+        counts_before = self._partition_counts(topics)
         sources = map(self._source, ("topics", "groups", "settings"))
         await gather_or_cancel(*(source.confirmed_topics(topics) for source in sources))
         groups: CopiedGroups
@@ -216,7 +218,7 @@ class LinkRunner:
         if self._context.has_authorizer:
             rights = (difference for difference in self.differences() if difference.kind == RIGHTS)
             faults += [str(difference) for difference in rights if difference.severity == PROBLEM]
-        if self._partition_counts(topics) != before:
+        if self._partition_counts(topics) != counts_before:
             faults.append("a topic has just changed at the source; try again")
         faults += [f"group offsets are not copied: {fault}" for fault in groups.faults]
         if faults:
@@ -249,6 +251,10 @@ class LinkRunner:
     async def _repeat(
         self, step: Callable[[], Coroutine[Any, Any, None]], interval_ms: Callable[[], float]
     ) -> None:
+        """Run `step` repeatedly, unless the link is paused or promoted.
+
+        A change of the link ends the wait.
+        """
         context = self._context
         while (link := context.state.mirror_links.get(self._name)) is not None:
             if link.is_paused or link.is_promoted:
@@ -279,6 +285,7 @@ class LinkRunner:
         return END_OFFSETS_INTERVAL_MS * self._topics_pause_ms() / TOPICS_INTERVAL_MS
 
     async def _sync_topics(self, drained: Collection[str] = ()) -> None:
+        """Run a round of topics and ACLs. `drained` are topics whose records are all copied."""
         async with self._topics_lock:
             link, source = self._context.link(self._name), self._source("topics")
             with self._record_outcome(TOPICS):
@@ -306,9 +313,9 @@ class LinkRunner:
         )
         scope = LinkScope.of(context, link, new_topics=new_topics, groups=self.groups.found.offsets)
         with contextlib.suppress(ProtocolError), self._record_outcome(RIGHTS):
-            found = await sync_rights(context, link, source, scope, is_trial=False)
+            differences = await sync_rights(context, link, source, scope, is_trial=False)
             self._findings.update_rights(
-                [*found, *await report_acls_exposing_renamed_copies(context)]
+                [*differences, *await report_acls_exposing_renamed_copies(context)]
             )
             await store_notes(context, link, findings_note(RIGHTS, self._findings.rights))
 
@@ -344,6 +351,10 @@ class LinkRunner:
                     raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, failures[0])
 
     async def _update_group_findings(self, groups: CopiedGroups, *, counts: bool) -> None:
+        """Store a round's findings.
+
+        With `counts`, also count the offsets at the local coordinators.
+        """
         self._findings.update_groups(groups)
         if counts and not groups.failures:
             local = await read_local_groups(self._context, groups.names)
@@ -356,6 +367,7 @@ class LinkRunner:
             )
 
     async def _watch_end_offsets(self) -> None:
+        """Sample the source's end offsets, whose growth reveals producers."""
         names = self._topic_names()
         generation = self._context.link(self._name).generation
         # After a reversal, earlier growth of the source's logs came from mirroring, not from
@@ -375,10 +387,10 @@ class LinkRunner:
         """Watch the source's commits in topics that are not copied, which the group rounds omit."""
 
         def read(cluster: Cluster, link: MirrorLink, names: set[str]) -> None:
-            found = read_groups(
+            source_groups = read_groups(
                 cluster, link.selects_group, names.__contains__, checks_coordinators=False
             )
-            self._late_commits.note(found.offset_sums(), self._context.clock.now_ms())
+            self._late_commits.note(source_groups.offset_sums(), self._context.clock.now_ms())
 
         while (link := self._context.state.mirror_links.get(self._name)) is not None:
             names = self._topic_names() - mirroring_topics(self._context, link.name).keys()
@@ -405,6 +417,7 @@ class LinkRunner:
 
     @contextlib.contextmanager
     def _record_outcome(self, part: str) -> Iterator[None]:
+        """Record and log whether a round of this kind succeeds or raises ProtocolError."""
         try:
             yield
         except ProtocolError as error:
@@ -418,6 +431,10 @@ class LinkRunner:
             logger.info("mirror %s copies %s again", self._name, part)
 
     def _source(self, purpose: str) -> Source:
+        """Return the source's client for this purpose.
+
+        A new address or credential replaces the client.
+        """
         if self._is_closed:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker runs the mirror")
         link, source = self._context.link(self._name), self._sources.get(purpose)

@@ -100,16 +100,16 @@ def query_coordinators(
         except (ClientError, ProtocolError) as error:
             return error
 
-    before = _coordinators(cluster) if checks_coordinators or not cluster.brokers else []
+    coordinator_ids = _coordinators(cluster) if checks_coordinators or not cluster.brokers else []
     broker_ids = sorted(cluster.brokers)
     results = cluster.for_brokers(broker_ids, ask_broker)
     for broker_id, result in zip(broker_ids, results, strict=True):
         # A fenced broker stays in the list for a moment, and has no groups.
-        if isinstance(result, Exception) and (not before or broker_id in before):
+        if isinstance(result, Exception) and (not coordinator_ids or broker_id in coordinator_ids):
             faults.append(f"at the source, {sentence(result)}")
     # Two kinds of group are missing from all listings: a group without a coordinator, and a group
     # that moved between two brokers while they were asked.
-    if None in before or (before and before != _coordinators(cluster)):
+    if None in coordinator_ids or (coordinator_ids and coordinator_ids != _coordinators(cluster)):
         faults.append("some groups of the source have no coordinator at the moment")
     return [result for result in results if not isinstance(result, Exception)]
 
@@ -126,25 +126,27 @@ def read_groups(
 
     With `require_stable`, an offset that an open transaction may change is a fault.
     """
-    reading = _OffsetCollector(is_wanted, has_topic, require_stable)
-    found = reading.found
-    query_coordinators(cluster, reading.read, found.faults, checks_coordinators=checks_coordinators)
-    if reading.caught_up_partitions:
+    collector = _OffsetCollector(is_wanted, has_topic, require_stable)
+    groups = collector.found
+    query_coordinators(
+        cluster, collector.read, groups.faults, checks_coordinators=checks_coordinators
+    )
+    if collector.caught_up_partitions:
         # In Kafka, a share group's stored start offset can trail its acknowledged records. If the
         # group has no lag, it has finished all records that existed before the request. So read the
         # log ends, then the groups again, and use the log end where there is still no lag.
         ends = _last_stable_offsets(
-            cluster, {key for _, key in reading.caught_up_partitions}, found.faults
+            cluster, {key for _, key in collector.caught_up_partitions}, groups.faults
         )
-        second_reading = _OffsetCollector(found.shares.__contains__, has_topic, require_stable)
-        query_coordinators(cluster, second_reading.read, found.faults, checks_coordinators=False)
-        found.faults += second_reading.found.faults
-        found.offsets |= second_reading.found.offsets
-        for group_id, key in second_reading.caught_up_partitions:
-            commits = found.offsets[group_id]
+        second_collector = _OffsetCollector(groups.shares.__contains__, has_topic, require_stable)
+        query_coordinators(cluster, second_collector.read, groups.faults, checks_coordinators=False)
+        groups.faults += second_collector.found.faults
+        groups.offsets |= second_collector.found.offsets
+        for group_id, key in second_collector.caught_up_partitions:
+            commits = groups.offsets[group_id]
             commits[key] = max(commits[key][0], ends.get(key) or 0), ""
-    found.faults.sort()
-    return found
+    groups.faults.sort()
+    return groups
 
 
 def forbidden_group_text(group_id: str) -> str:
@@ -203,6 +205,7 @@ class _OffsetCollector:
     """The partitions in which a share group has no lag."""
 
     def read(self, connection: Connection, listed: Sequence[ListedGroup]) -> None:
+        """Read the offsets of the wanted groups among those that one coordinator has listed."""
         wanted = [group for group in listed if self.is_wanted(group.group_id)]
         if others := [group.group_id for group in wanted if group.protocol_type != "share"]:
             self._read_commits(connection, others)
@@ -246,6 +249,7 @@ class _OffsetCollector:
             self._add(group.group_id, commits, codes)
 
     def _add(self, group_id: str, commits: Commits, codes: set[int]) -> None:
+        """Store a group's offsets, and turn the error `codes` of its response into faults."""
         found, subject = self.found, f"group '{group_id}'"
         if commits:
             found.offsets.setdefault(group_id, {}).update(commits)

@@ -39,24 +39,26 @@ class ActiveGroup:
 
 def read_members(connection: Connection, listed: Sequence[ListedGroup]) -> list[ActiveGroup]:
     """Return the groups of one coordinator that have members, except forbidden groups."""
-    unknown = [group.group_id for group in listed if group.group_state not in IDLE_GROUP_STATES]
+    undescribed_ids = [
+        group.group_id for group in listed if group.group_state not in IDLE_GROUP_STATES
+    ]
     active = []
     for key in _DESCRIBE_APIS:
         try:
-            described = _describe(connection, key, unknown)
+            described = _describe(connection, key, undescribed_ids)
         except UnsupportedApiError:
             continue
-        unknown = []
+        undescribed_ids = []
         for group in described:
             if group.error_code in _WRONG_GROUP_TYPE_CODES or group.group_state == "Dead":
-                unknown.append(group.group_id)
+                undescribed_ids.append(group.group_id)
             elif group.error_code:
                 error = protocol_error(group.error_code, f"group '{group.group_id}'")
                 if error.retriable:
                     raise error
             elif group.members:
                 active.append(_to_active_group(key, group))
-        if not unknown:
+        if not undescribed_ids:
             break
     return active
 

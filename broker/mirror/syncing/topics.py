@@ -136,6 +136,7 @@ class TopicPlan:
 
 
 def is_selected(context: MirrorContext, link: MirrorLink, topic: TopicDescription) -> bool:
+    """Return whether the link mirrors this topic of the source."""
     if topic.internal or topic.name in INTERNAL_TOPICS or topic.name == context.audit_topic:
         return False
     if topic.name == context.schemas_topic:
@@ -164,17 +165,22 @@ def mirroring_topics(context: MirrorContext, link_name: str) -> dict[str, Mirror
 
 
 def is_recreated(copy: MirroredTopic, topic: TopicDescription) -> bool:
+    """Return whether the source's topic has another id than the copy expects.
+
+    An unknown id matches any.
+    """
     return len({copy.source_topic_id, topic.topic_id} - {b"", NIL_UUID}) > 1
 
 
 def local_defaults(context: MirrorContext) -> dict[str, str]:
+    """Return this cluster's default for each topic setting."""
     dynamic = topic_defaults(context.state.dynamic_broker_configs(context.node_id))
     return effective_topic_configs(dynamic, context.topic_defaults)
 
 
 def read_settings(cluster: Cluster, names: Sequence[str]) -> dict[str, SourceSettings | str]:
-    """Return the settings of each topic, or why they cannot be read."""
-    found: dict[str, SourceSettings | str] = dict.fromkeys(
+    """Return the settings of each topic, or a string that says why they cannot be read."""
+    settings_by_topic: dict[str, SourceSettings | str] = dict.fromkeys(
         names, "the source does not report its cleanup.policy"
     )
     resources = [DescribeConfigsResource(ResourceKind.TOPIC, name, None) for name in names]
@@ -189,15 +195,15 @@ def read_settings(cluster: Cluster, names: Sequence[str]) -> dict[str, SourceSet
                 config.name: config.value for config in result.configs if config.value is not None
             }
             if result.error_code:
-                found[name] = _error_reason(result.error_code, name, "DescribeConfigs")
+                settings_by_topic[name] = _error_reason(result.error_code, name, "DescribeConfigs")
             elif "cleanup.policy" in values:
                 own_keys = {
                     config.name
                     for config in result.configs
                     if config.config_source == _DYNAMIC_TOPIC_CONFIG_SOURCE
                 }
-                found[name] = SourceSettings(values, own_keys & values.keys())
-    return found
+                settings_by_topic[name] = SourceSettings(values, own_keys & values.keys())
+    return settings_by_topic
 
 
 def unreadable_topics(cluster: Cluster, names: Sequence[str]) -> list[str]:
@@ -253,6 +259,7 @@ def plan_mirrored_topic(
     defaults: Mapping[str, str],
     notes: Notes,
 ) -> NewMirroredTopic:
+    """Return the definition of a new copy of the source's topic."""
     configs = settings_synced_from_source(topic.name, source, defaults, notes)
     for key in _SETTINGS_COPIED_AT_CREATION:
         if key in source.overridden_keys and topic_config_fault(key, source.values[key]) is None:
@@ -280,14 +287,15 @@ async def plan_mirrored_topics(
     listed, settings = await source.topics(names), await source.call(read_settings, names)
     defaults, planned = local_defaults(context), []
     for name in names:
-        topic, found = listed.found.get(name), settings[name]
-        if topic is None or isinstance(found, str):
-            reason = _absence_reason(listed, name) if topic is None else found
+        topic, topic_settings = listed.found.get(name), settings[name]
+        # A string is the reason why the settings could not be read.
+        if topic is None or isinstance(topic_settings, str):
+            reason = _absence_reason(listed, name) if topic is None else topic_settings
             raise SourceError(ErrorCode.INVALID_REQUEST, f"'{name}' cannot be copied: {reason}")
         factor = _local_replication_factor(context, topic)
         planned.append(
             plan_mirrored_topic(
-                topic, found, replication_factor=factor, defaults=defaults, notes=Notes()
+                topic, topic_settings, replication_factor=factor, defaults=defaults, notes=Notes()
             )
         )
     return planned
@@ -383,8 +391,11 @@ class TopicSync:
         return listed
 
     async def plan(self, link: MirrorLink, source: Source, listed: SourceTopics) -> TopicPlan:
+        """Compare the source's `listed` topics with the copies, and return what to create, update
+        or skip.
+        """
         context, plan = self._context, TopicPlan()
-        copies, wanted = mirroring_topics(context, link.name), []
+        copies, names_to_plan = mirroring_topics(context, link.name), []
         for name, code in listed.errors.items():
             if name in copies:
                 plan.errors[name] = _absence_reason(listed, name)
@@ -404,7 +415,7 @@ class TopicSync:
                     )
                 continue
             if name in copies or name not in context.state.topic_ids:
-                wanted.append(name)
+                names_to_plan.append(name)
             elif reason := self._name_conflict_reason(link, name):
                 plan.skipped[name] = reason
         lacking = {*LinkScope.of(context, link).served} - listed.found.keys()
@@ -412,13 +423,15 @@ class TopicSync:
             "Only this cluster has these topics: {}.", *filter(link.selects_topic, lacking)
         )
         defaults = local_defaults(context)
-        for start in range(0, len(wanted), _TOPICS_PER_CALL):
-            chunk = wanted[start : start + _TOPICS_PER_CALL]
+        for start in range(0, len(names_to_plan), _TOPICS_PER_CALL):
+            chunk = names_to_plan[start : start + _TOPICS_PER_CALL]
             settings = await source.call(read_settings, chunk)
             for name in paced(chunk):
-                if isinstance(found := settings[name], str):
-                    (plan.errors if name in copies else plan.skipped)[name] = found
-                self._plan_topic(plan, link, listed.found[name], found, copies.get(name), defaults)
+                if isinstance(topic_settings := settings[name], str):
+                    (plan.errors if name in copies else plan.skipped)[name] = topic_settings
+                self._plan_topic(
+                    plan, link, listed.found[name], topic_settings, copies.get(name), defaults
+                )
         return plan
 
     def _plan_topic(
@@ -430,6 +443,10 @@ class TopicSync:
         copy: MirroredTopic | None,
         defaults: Mapping[str, str],
     ) -> None:
+        """Add one topic's creation or update to the plan.
+
+        If `settings` is a string, it is the reason why the source's settings could not be read.
+        """
         state, name, notes = self._context.state, topic.name, plan.notes
         local_configs = state.configs.get((TOPIC, name), {})
         if copy is None:
@@ -478,6 +495,9 @@ class TopicSync:
             )
 
     def _name_conflict_reason(self, link: MirrorLink, name: str) -> str | None:
+        """Return why a local topic of this name prevents a copy, or None if it belongs to this
+        link.
+        """
         state = self._context.state
         copy = state.mirrored_topics.get(state.topic_ids[name])
         if copy is not None and copy.link == link.name:
@@ -505,6 +525,9 @@ class TopicSync:
     def _topics_to_stop(
         self, copies: Mapping[str, MirroredTopic], listed: SourceTopics
     ) -> list[MirroredTopic]:
+        """Return the copies whose topics were deleted or recreated at the source, marked as
+        stopped.
+        """
         now_ms, stopped = self._context.clock.now_ms(), []
         self._missing_since_ms = {
             name: self._missing_since_ms.get(name, now_ms)

@@ -53,7 +53,7 @@ def parse_acknowledgements(
     batches: Iterable[AcknowledgementBatch], *, has_renewals: bool
 ) -> list[Acknowledgement]:
     """Return ascending ranges without overlaps. Raises INVALID_REQUEST."""
-    found = []
+    ranges = []
     end_offset = type_count = 0
     for batch in batches:
         offset, types = batch.first_offset, batch.acknowledge_types
@@ -71,9 +71,9 @@ def parse_acknowledgements(
             if number == AcknowledgeType.RENEW and not has_renewals:
                 raise _invalid_request("a renewal needs version 2 of the request, with IsRenewAck")
             next_offset = end_offset if len(types) == 1 else offset + len(list(equal))
-            found.append(Acknowledgement(offset, next_offset - 1, _TYPES[number]))
+            ranges.append(Acknowledgement(offset, next_offset - 1, _TYPES[number]))
             offset = next_offset
-    return found
+    return ranges
 
 
 def _invalid_request(message: str) -> ProtocolError:

@@ -80,6 +80,7 @@ class ShareLeader:
             self._close(session)
 
     def _close(self, session: ShareSession) -> None:
+        """End a session, and release the records that its member has locked."""
         if session.interrupt is not None:
             session.interrupt()
         self.sessions.remove(session)
@@ -109,6 +110,7 @@ class _PendingRequest:
             self.future.add_done_callback(self._stop_fetching)
 
     def start(self) -> None:
+        """Apply the acknowledgements. Once all of them are stored, fetch or respond."""
         for key, batches in paced(self._request.partitions.items()):
             if batches or self._request.budget is None:
                 self._pending_writes += 1

@@ -51,6 +51,7 @@ class LoadedPartitions:
         self._metadata = metadata
         self._settings = settings
         self._size = 0
+        # The number of loaded share partitions, by group id and topic name.
         self._sizes: Counter[tuple[str, str]] = Counter()
         self._unused_counts: dict[tuple[str, str], None] = {}  # the oldest first
         self._rules: dict[str, ShareGroupRules] = {}  # only of groups in `by_group`
@@ -71,9 +72,9 @@ class LoadedPartitions:
 
         Raises ProtocolError unless this broker leads the partition.
         """
-        found = self.by_group.get(key.group_id, {}).get(key)
-        if found is not None and found.check_still_open():
-            return found
+        partition = self.by_group.get(key.group_id, {}).get(key)
+        if partition is not None and partition.check_still_open():
+            return partition
         self._replicas.partition_by_id(key.topic_id, key.index).serving.check_leader(-1)
         return None
 
@@ -98,6 +99,10 @@ class LoadedPartitions:
         return partition
 
     def forget(self, partition: SharePartition) -> None:
+        """Remove a closed share partition.
+
+        Its metric counters stay for a while (UNUSED_COUNTS_MAX).
+        """
         group_id, names = partition.key.group_id, _group_and_topic(partition)
         del self.by_group[group_id][partition.key]
         if not self.by_group[group_id]:

@@ -67,7 +67,9 @@ class DeliveryPlan(NamedTuple):
     """
     records_max: int
     is_suspect: bool = False
-    """Whether these records have failed so often that they are delivered apart from others."""
+    """Whether these records have failed so often that they are delivered apart from others. Such
+    *suspects* may be crashing their consumer.
+    """
 
 
 class AcquiredRange(NamedTuple):
@@ -217,6 +219,7 @@ class ShareMachine:
         return acquired
 
     def _capacity(self, rules: ShareGroupRules) -> int:
+        """Return how many more records may be in flight. The result is not positive if none may."""
         limit = rules.in_flight_records_max
         return limit - self.in_flight if len(self.runs) < limit else 0
 
@@ -294,6 +297,9 @@ class ShareMachine:
                 self._release(run, rules)
 
     def _release(self, run: OffsetRun, rules: ShareGroupRules) -> None:
+        """Make the records available again, or give them up if they have reached the delivery
+        limit.
+        """
         if run.delivery_count < rules.delivery_count_limit:
             self._change_state(run, _AVAILABLE)
         else:
@@ -309,6 +315,7 @@ class ShareMachine:
     def _change_state(
         self, run: OffsetRun, state: DeliveryState, cause: DeadLetterCause | None = None
     ) -> None:
+        """Change a run's state, end its lock, and include it in the next write."""
         run.state, run.owner, run.expires_ms, run.cause = state, None, 0, cause
         run.awaited_write = self._next_write
         self.has_changes = True
@@ -330,6 +337,7 @@ class ShareMachine:
         ]
 
     def on_dead_letter(self, written: DeadLetter) -> None:
+        """Archive the offsets whose dead letters have been written."""
         for run in self.runs.split_range(written.first_offset, written.last_offset):
             self.counts.dead_letters += run.size
             self._change_state(run, _ARCHIVED)
@@ -347,6 +355,7 @@ class ShareMachine:
         return StateWrite(self._next_write - 1, start_offset, batches)
 
     def on_written(self, write: StateWrite) -> None:
+        """Record that the share coordinator has stored `write`."""
         for run in self.runs:
             if run.awaited_write is not None and run.awaited_write <= write.number:
                 run.awaited_write = None
@@ -359,6 +368,9 @@ class ShareMachine:
         return self.runs.end_offset
 
     def _advance_start(self, start_offset: int) -> None:
+        """Drop the runs below `start_offset`, merge equal runs, and count the records in flight
+        again.
+        """
         self.runs.drop_below(start_offset)
         self.runs.merge_equal_runs()
         self._may_redeliver = True
@@ -379,14 +391,15 @@ class ShareMachine:
 
     def unfinished_by_delivery_count(self) -> dict[int, int]:
         """Return the numbers of delivered records that are not finished, by delivery count."""
-        found: Counter[int] = Counter()
+        record_counts: Counter[int] = Counter()
         for run in self.runs:
             if run.delivery_count and run.state not in FINISHED_STATES:
-                found[run.delivery_count] += run.size
-        return found
+                record_counts[run.delivery_count] += run.size
+        return record_counts
 
 
 def _is_available(run: OffsetRun) -> bool:
+    """Return whether the run can be delivered: it is available, and that state is stored."""
     return run.state is _AVAILABLE and run.awaited_write is None
 
 

@@ -157,6 +157,7 @@ class SharePartition:
         """Lock records for `owner`, and deduct them from `budget`. Raises the errors of the log."""
         machine, rules = self.machine, self.rules
         offer = self._plan_delivery(budget.records, rules)
+        # Suspects are records that have failed repeatedly. They get a response of their own.
         if machine is None or offer is None or (offer.is_suspect and not budget.is_response_empty):
             return None
         batches = self._read(read_batches, offer, budget, rules)
@@ -203,6 +204,9 @@ class SharePartition:
             return False
 
     def _plan_delivery(self, records_max: int, rules: ShareGroupRules) -> DeliveryPlan | None:
+        """Return what the next delivery would read, or None if nothing can be delivered
+        at present.
+        """
         self._was_used = True
         machine = self.machine
         if machine is None or self.is_reading or not self.stored.confirmed_round:
@@ -219,6 +223,10 @@ class SharePartition:
         budget: ResponseBudget,
         rules: ShareGroupRules,
     ) -> T | None:
+        """Call `read` without waiting for the disk.
+
+        Return None if its data must be loaded first.
+        """
         look_up = partial(read, self.replica, offer, budget, rules)
         # Normally a read fails with NotCached instead of blocking. Directly after
         # `_load_into_cache` it may block. Otherwise it would never succeed if the page cache has
@@ -265,6 +273,7 @@ class SharePartition:
             self.subscribers.popitem()[0].wake(self)
 
     def _serve_waiters(self) -> None:
+        """Offer records to the waiting fetches, oldest first, until nothing is left to deliver."""
         self._is_scheduled = False
         if self.subscribers and not self.is_drained():
             self._wake_subscribers()
@@ -331,9 +340,16 @@ class SharePartition:
             self.stored.request_round()
 
     async def _run_state_sync(self) -> None:
+        """Run the rounds with the share coordinator, and close the share partition if they fail for
+        good.
+        """
         self.close(await self.stored.run(self))
 
     async def create_machine(self, state: ShareState) -> ShareMachine:
+        """Build the machine from the stored state.
+
+        Without a start offset, share.auto.offset.reset applies.
+        """
         start_offset = state.start_offset
         if start_offset is None:
             start_offset = await run_lookup(
@@ -342,6 +358,7 @@ class SharePartition:
         return ShareMachine(start_offset, state.batches, self.rules, self._host.counts_of(self))
 
     def on_confirmed(self) -> None:
+        """Start the pending dead letters and serve the waiters, because a round has succeeded."""
         machine = self.machine
         if self._archiving is None and machine and (letters := machine.dead_letters()):
             self._archiving = self._start_task(
@@ -352,11 +369,13 @@ class SharePartition:
             waiter.on_confirmed(self)
 
     def on_discarded(self) -> None:
+        """Cancel the dead letters, because the stored state was reset or deleted."""
         if self._archiving is not None:
             self._archiving.cancel()
             self._archiving = None
 
     async def _archive(self, machine: ShareMachine, letters: list[DeadLetter]) -> None:
+        """Write the dead letters, and then store their records as archived."""
         async with asyncio.TaskGroup() as group:
             for letter in letters:
                 group.create_task(self._host.dead_letters.write(self.key, *letter))

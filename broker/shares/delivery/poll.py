@@ -3,6 +3,9 @@
 A *share partition* is one partition as one share group (KIP-932) consumes it. The share coordinator
 stores its state. A *round* is one read or write of that state. A successful round *confirms* that
 nobody has reset the state. A *turn* is one iteration of the event loop.
+
+To *poll* a partition is to check it for records. An *idle* partition had nothing to deliver, and
+fetches skip it until it changes.
 """
 
 from __future__ import annotations
@@ -80,6 +83,7 @@ class PendingFetch:
         self.rank = 0
         self._open_partitions: dict[SharePartition, SessionPartition] = {}
         self._unconfirmed: set[SharePartition] = set()  # see CONFIRMATION_WAIT_MS_MAX
+        # The bytes that each partition could deliver, while the fetch waits for `min_bytes`.
         self._sizes: dict[SharePartition, int] = {}
         self._min_bytes = min(request.min_bytes, budget.size)
         self._confirmation_wait_ms = self._extra_wait_ms = 0
@@ -88,17 +92,18 @@ class PendingFetch:
         self._is_done = False
 
     def start(self) -> None:
+        """Choose the partitions to read, and how recent the confirmation of their state must be."""
         session, access_version = self._session, (self._loaded.version, self._request.identity)
-        was_silent = self._began_ms - session.fetched_ms >= RECONFIRM_AFTER_FETCH_GAP_MS
-        age_ms_max = RECONFIRM_AFTER_FETCH_GAP_MS if was_silent else CONFIRMATION_VALID_MS_MAX
-        if was_silent:
+        follows_pause = self._began_ms - session.fetched_ms >= RECONFIRM_AFTER_FETCH_GAP_MS
+        age_ms_max = RECONFIRM_AFTER_FETCH_GAP_MS if follows_pause else CONFIRMATION_VALID_MS_MAX
+        if follows_pause:
             self._confirmation_wait_ms = min(CONFIRMATION_WAIT_MS_MAX, self._request.max_wait_ms)
-        is_due = session.confirmed_ms <= self._began_ms - age_ms_max
-        if is_due:
+        is_confirmation_due = session.confirmed_ms <= self._began_ms - age_ms_max
+        if is_confirmation_due:
             # Also confirm the partitions that are only halfway to being due. Otherwise they would
             # become due one by one, and each would cause a pass over all partitions.
             age_ms_max = min(age_ms_max, CONFIRMATION_VALID_MS_MAX // 2)
-        if is_all := is_due or access_version != session.access_version:
+        if is_all := is_confirmation_due or access_version != session.access_version:
             session.access_version, session.confirmed_ms = access_version, self._began_ms
         self.rank, session.add_to_fetch = next(_arrival_order_counter), self._watch
         self._open_in_parts(
@@ -106,10 +111,14 @@ class PendingFetch:
         )
 
     def _watch(self, partition: SharePartition, entry: SessionPartition) -> None:
+        """Add a partition that was idle and has changed during this fetch."""
         self._open_partitions[partition] = entry
         partition.waiters[self] = None
 
     def _open_in_parts(self, entries: Iterator[SessionPartition], confirmed_ms_min: int) -> None:
+        """Open the session's partitions over several turns, and then wait for confirmations or
+        poll.
+        """
         if not self._open_next_partitions(entries, confirmed_ms_min):
             self._timer = asyncio.get_running_loop().call_soon(
                 self._open_in_parts, entries, confirmed_ms_min
@@ -144,6 +153,10 @@ class PendingFetch:
         self._poll_in_parts([*self._open_partitions], self._wait)
 
     def _wait(self) -> None:
+        """Respond if there are results.
+
+        Otherwise wait for records until `max_wait_ms` has passed.
+        """
         if self._has_results or not self._session.partitions:
             self.finish()
             return
@@ -166,6 +179,7 @@ class PendingFetch:
             self.finish()
 
     def finish(self) -> None:
+        """End the fetch with the results so far. Further calls do nothing."""
         if self._is_done:
             return
         self._is_done = True
@@ -184,12 +198,12 @@ class PendingFetch:
         self, entries: Iterator[SessionPartition], confirmed_ms_min: int
     ) -> bool:
         """Find the share partitions of the session. Return False if some are left."""
-        left = OPENED_PER_TURN
+        openings_left = OPENED_PER_TURN
         for entry in entries:
             entry.unsubscribe()
             partition = entry.partition
             if partition is None or not partition.check_still_open():
-                left -= 1
+                openings_left -= 1
                 try:
                     self._check_access(entry)
                     partition = entry.partition = self._loaded.load(entry.key)
@@ -206,7 +220,7 @@ class PendingFetch:
                 entry.awaited_state_sync_round = entry.awaited_state_sync_round or next_round
             if partition is not None:
                 self._open_partitions[partition] = entry
-            if not left:
+            if not openings_left:
                 return False
         return True
 
@@ -217,6 +231,7 @@ class PendingFetch:
             self._request.check_leader(entry.key)
 
     def _is_confirmed(self, partition: SharePartition) -> bool:
+        """Return whether the round that this member waits for has succeeded."""
         return partition.stored.confirmed_round >= (
             self._open_partitions[partition].awaited_state_sync_round or 1
         )
@@ -278,6 +293,7 @@ class PendingFetch:
             entry.rank = next(self._session.ranks)  # the next fetch reads the others first
 
     def _make_idle(self, partition: SharePartition, entry: SessionPartition) -> None:
+        """Make a partition without records idle, unless its error has yet to be reported."""
         self._sizes.pop(partition, None)
         if entry.must_report and self._result(entry).fetch_error is not None:
             return
@@ -287,6 +303,9 @@ class PendingFetch:
         entry.make_idle(partition)
 
     def _acquire_if_enough(self) -> None:
+        """Stop measuring and acquire records, once `min_bytes` are available or there is
+        a result.
+        """
         if self._min_bytes > 1 and (
             self._has_results or sum(self._sizes.values()) >= self._min_bytes
         ):
@@ -298,6 +317,9 @@ class PendingFetch:
         self._poll_in_parts([*self._open_partitions], self._end_or_wait_longer)
 
     def _end_or_wait_longer(self) -> None:
+        """End the fetch after its timeout, or wait longer for partitions that are unconfirmed or
+        reading.
+        """
         unconfirmed = [
             entry
             for partition, entry in self._open_partitions.items()

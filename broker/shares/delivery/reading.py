@@ -57,6 +57,7 @@ class ResponseBudget:
     """
     batches: int = BATCHES_MAX
     checked_bytes: int = DAMAGE_CHECK_BYTES_MAX
+    """The bytes of old batches that may still be checked for damage."""
     is_response_empty: bool = True
     """Whether the response is still empty. Its first batch may exceed `size` (KIP-74)."""
 
@@ -72,6 +73,8 @@ class Batches:
 
     source: LogSlice
     spans: list[Span]
+    """For each batch: its base offset, its last offset, and whether it has records for consumers.
+    """
     positions: list[int]
     check: SliceCheck | None
 
@@ -113,12 +116,12 @@ def readable_bytes(
     replica: Partition, offer: DeliveryPlan, budget: ResponseBudget, rules: ShareGroupRules
 ) -> int:
     """Return the size of the log from the offer on, or `budget.size` if it is larger."""
-    found = replica.read(
+    log_slice = replica.read(
         offer.offset, budget.size, committed_only=rules.committed_only, at_least_one=True
     )
-    if found is None:
+    if log_slice is None:
         return 0
-    return found.size if found.end_offset >= readable_end(replica, rules) else budget.size
+    return log_slice.size if log_slice.end_offset >= readable_end(replica, rules) else budget.size
 
 
 def read_batches(
@@ -180,14 +183,18 @@ def _verify_batches(replica: Partition, source: LogSlice, size: int) -> SliceChe
 
 
 def _mark_aborted(replica: Partition, spans: list[Span], candidates: list[tuple[int, int]]) -> None:
+    """Mark the batches of aborted transactions as not for consumers.
+
+    `candidates` are the transactional batches, as (index in `spans`, producer id).
+    """
     by_producer: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)
     for aborted in replica.consumer_view.aborted_transactions(spans[0][0], spans[-1][1] + 1):
         by_producer[aborted.producer_id].append((aborted.first_offset, aborted.last_offset))
     for index, producer_id in candidates:
         base_offset, last_offset, _ = spans[index]
         ranges = by_producer[producer_id]
-        found = bisect_left(ranges, base_offset, key=_get_last_offset)
-        if found < len(ranges) and ranges[found][0] <= last_offset:
+        range_index = bisect_left(ranges, base_offset, key=_get_last_offset)
+        if range_index < len(ranges) and ranges[range_index][0] <= last_offset:
             spans[index] = (base_offset, last_offset, False)
 
 
@@ -205,7 +212,7 @@ def reset_offset(replica: Partition, rules: ShareGroupRules, timestamp_ms: int) 
     duration_ms = reset_duration_ms(rules.auto_offset_reset)
     if duration_ms is None:
         return end_offset
-    found = replica.consumer_view.readable_log.offset_for_timestamp(
+    timestamp_match = replica.consumer_view.readable_log.offset_for_timestamp(
         max(0, timestamp_ms - duration_ms), end_offset
     )
-    return end_offset if found is None else found[1]
+    return end_offset if timestamp_match is None else timestamp_match[1]

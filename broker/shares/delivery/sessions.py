@@ -73,6 +73,7 @@ class SessionPartition:
         partition.subscribers[self] = None
 
     def wake(self, partition: SharePartition) -> None:
+        """Mark the idle partition as changed, and add it to the fetch in progress."""
         session = self.session
         if self not in session.changed:
             session.changed[self] = None
@@ -100,7 +101,9 @@ class ShareSession:
     next_session_epoch: int = 1
     partitions: dict[ShareKey, SessionPartition] = field(default_factory=dict)
     changed: dict[SessionPartition, None] = field(default_factory=dict)
+    """The partitions that are not idle, as an ordered set."""
     ranks: Iterator[int] = field(default_factory=count)
+    """The source of increasing values for `SessionPartition.rank`."""
     access_version: Hashable = None
     """Identifies the ACLs and settings under which the idle partitions were last checked.
 
@@ -153,8 +156,8 @@ class ShareSessions:
         """Return the session that must be removed so that this member can open one, or None."""
         if member in self._sessions or len(self._sessions) < self._sessions_max:
             return None
-        found = self._holders.displaced_by(owner)
-        return None if found is None else self._sessions[found]
+        displaced_member = self._holders.displaced_by(owner)
+        return None if displaced_member is None else self._sessions[displaced_member]
 
     def advance(
         self,
@@ -214,6 +217,10 @@ class ShareSessions:
     def _set_partitions(
         self, session: ShareSession, partitions: dict[ShareKey, SessionPartition]
     ) -> None:
+        """Replace the session's partitions.
+
+        Raises SHARE_SESSION_LIMIT_REACHED if they are too many.
+        """
         added = len(partitions) - len(session.partitions)
         fits = added <= 0 or self._partitions.allows(session.owner, added)
         if len(partitions) > SESSION_PARTITIONS_MAX or not fits:
@@ -223,17 +230,18 @@ class ShareSessions:
                 f"of a user up to {self._partitions.limit}",
             )
         if partitions is not session.partitions:
-            before = {*session.partitions.values()}
-            for entry in before.difference(partitions.values()):
+            previous_entries = {*session.partitions.values()}
+            for entry in previous_entries.difference(partitions.values()):
                 entry.unsubscribe()
                 session.changed.pop(entry, None)
             session.changed.update(
-                {entry: None for entry in partitions.values() if entry not in before}
+                {entry: None for entry in partitions.values() if entry not in previous_entries}
             )
         session.partitions = partitions
         self._partitions.add(session.owner, added)
 
     def _unbind(self, session: ShareSession) -> None:
+        """Remove the session from the sessions of its connection."""
         connection_sessions = self._by_connection[session.connection_id]
         del connection_sessions[session.member]
         if not connection_sessions:

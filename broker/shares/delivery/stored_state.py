@@ -78,6 +78,7 @@ class StoredState:
         return self._round + 1
 
     def fail_waiting(self, error: ProtocolError) -> None:
+        """Pass `error` to all callbacks that wait for a change to be stored."""
         waiting = self._in_this_round + self._in_next_round
         self._in_this_round, self._in_next_round = [], []
         for on_stored in waiting:
@@ -107,16 +108,20 @@ class StoredState:
                     return _to_client_error(error)
                 continue
             self.confirmed_round, self.confirmed_ms = self._round, self._clock.now_ms()
-            stored, self._in_this_round = self._in_this_round, []
+            callbacks, self._in_this_round = self._in_this_round, []
             try:
-                # first, so that fetches that are already waiting are served first.
+                # Notify the share partition before the callbacks, so that waiting fetches are
+                # served first.
                 user.on_confirmed()
             finally:
-                for on_stored in stored:
+                for on_stored in callbacks:
                     on_stored(None)
             await self._round_requested.wait()
 
     async def _load_or_write(self, user: StateListener) -> None:
+        """Perform one round: load the state if there is no machine, and otherwise write the
+        changes.
+        """
         if self.machine is None:
             state = await self._states.read(self._key, self._leader_epoch)
             self._state_epoch = state.state_epoch

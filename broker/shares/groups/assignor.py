@@ -69,8 +69,11 @@ def _partitions_by_subscriber_set(
 def _assign_pool(
     partitions: list[_Partition], former: Mapping[str, list[_Partition]]
 ) -> dict[str, list[_Partition]]:
-    """Assign one pool. The first members of `former` are preferred for a larger share."""
+    """Assign one pool. `former` has each member's previous partitions. Its first members are
+    preferred for a larger share.
+    """
     members_per_partition = -(-len(former) // len(partitions))
+    # Each member gets `quota` partitions, and `larger_count` members get one more.
     quota, larger_count = divmod(members_per_partition * len(partitions), len(former))
     capacity = dict.fromkeys(partitions, members_per_partition)
     shares: dict[str, list[_Partition]] = {member_id: [] for member_id in former}

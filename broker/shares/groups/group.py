@@ -55,7 +55,8 @@ class ShareGroup(ModernGroup[StoredMember, tuple[Uuid, int], CurrentAssignment])
         self.waiting_since_ms: int | None = None
         """Since when a subscribed partition has lacked its state. None if all have one."""
         self.work_due_ms = 0
-        """The time from which a heartbeat starts the next `StateWork`."""
+        """The time from which a heartbeat starts the next job that initializes or deletes states.
+        """
 
     def replay(self, record: ModernRecord, *, is_live: bool = True) -> None:
         super().replay(record)
@@ -78,6 +79,9 @@ class ShareGroup(ModernGroup[StoredMember, tuple[Uuid, int], CurrentAssignment])
         return [(topic.name, topic_id) for topic_id, topic in self.topics.items()]
 
     def forget_topics(self, deleted: Container[Uuid]) -> list[TopicsRecord]:
+        """Return the record that removes the deleted topics from `topics`, if it has any
+        of them.
+        """
         kept = {i: topic for i, topic in self.topics.items() if i not in deleted}
         return [] if len(kept) == len(self.topics) else [TopicsRecord(self.group_id, kept)]
 

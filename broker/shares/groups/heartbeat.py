@@ -55,10 +55,10 @@ def decide_heartbeat(
     """
     member_id, now_ms = request.member_id, turn.moment.now_ms
     _check_member(group, request, settings)
-    before = group.members.get(member_id)
-    member = _updated_member(before, request)
+    previous_member = group.members.get(member_id)
+    member = _updated_member(previous_member, request)
     members: Mapping[str, StoredMember] = group.members
-    is_changed = before is None or before.topics != member.topics
+    is_changed = previous_member is None or previous_member.topics != member.topics
     if is_changed:
         yield_before_join_or_leave()
         members = {**members, member_id: member}
@@ -66,14 +66,14 @@ def decide_heartbeat(
 
     group_epoch, target_epoch, topics = group.group_epoch, group.assignment_epoch, {}
     wait_ms = group.assignment_wait_ms(now_ms)
-    is_due = group_epoch > target_epoch and not wait_ms
-    if is_changed or view.version != group.view_version or is_due:
+    is_assignment_due = group_epoch > target_epoch and not wait_ms
+    if is_changed or view.version != group.view_version or is_assignment_due:
         topics = _assignable_topics(group, subscribed_names(members.values()), view, now_ms)
         metadata_hash = crc32(repr(topics).encode()) + 1
         if is_changed or metadata_hash != group.stored.metadata_hash:
             group_epoch += 1
             turn.append(group.epoch_record(StoredEpoch(group_epoch, metadata_hash)))
-    if member != before:
+    if member != previous_member:
         turn.append(group.member_record(member_id, member))
     targets = group.targets
     if group_epoch > target_epoch and not wait_ms:
@@ -146,6 +146,7 @@ def _check_subscription(
     view: TopicsView,
     settings: GroupSettings,
 ) -> None:
+    """Raise INVALID_REQUEST if the subscriptions exceed a limit."""
     size = sum(len(name.encode()) + 3 for name in member.topics)
     if size > settings.record_bytes_max // 4:
         raise ProtocolError(
@@ -156,6 +157,7 @@ def _check_subscription(
             ErrorCode.INVALID_REQUEST,
             f"the members have more than {SUBSCRIPTIONS_MAX} subscriptions; use several groups",
         )
+    # This is called only for its check that the partitions fit into the group's record.
     with_planned_topics(group.topics, subscribed_names(members.values()), view, settings)
 
 
@@ -186,6 +188,7 @@ def _append_targets(
     topics: Mapping[str, tuple[Uuid, int]],
     turn: Turn[Record],
 ) -> dict[str, TopicPartitions]:
+    """Compute all members' targets, and append a record for each target that has changed."""
     targets = assign({m: member.topics for m, member in members.items()}, topics, group.targets)
     for member_id, target in targets.items():
         if target != group.targets.get(member_id):

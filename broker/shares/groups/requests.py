@@ -100,7 +100,10 @@ class StateWork:
     deletions: Mapping[Uuid, range] = field(default_factory=dict)
     """The partitions whose state must be deleted, by topic id."""
     initializations: Mapping[Uuid, tuple[range, int | None]] = field(default_factory=dict)
-    """The partitions that need a state, and the start offset for those that have none."""
+    """By topic id: the partitions to initialize, and the start offset of each new state.
+
+    With None as the offset, share.auto.offset.reset decides where the group starts.
+    """
     reset_epoch: int | None = None
     """A state epoch that no earlier reset of the group has used, if a reset may follow."""
 

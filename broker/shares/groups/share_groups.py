@@ -208,6 +208,8 @@ class ShareGroups:
     async def _run_admin_job(
         self, group_id: str, change: Callable[[], Awaitable[ResultT]]
     ) -> ResultT:
+        """Run `change` as a job of the group, and refuse joins meanwhile."""
+
         async def job() -> ResultT:
             self._closed_to_joins.add(group_id)
             try:
@@ -220,6 +222,8 @@ class ShareGroups:
     # ---- the share coordinator
 
     async def _execute_work(self, group_id: str, work: StateWork) -> None:
+        """Delete and initialize the planned states, and then record the work as done."""
+
         def initialize(key: ShareKey) -> asyncio.Future[None]:
             _, start_offset = work.initializations[key.topic_id]
             return self._states.initialize(key, FIRST_STATE_EPOCH, start_offset)

@@ -144,6 +144,7 @@ def _deletions(topics: StoredTopics) -> dict[Uuid, range]:
 def _append_plan(
     group: ShareGroup, group_epoch: int, topics: StoredTopics, turn: Turn[Record]
 ) -> None:
+    """Append the group's epoch record, and its list of topics if that has changed."""
     turn.append(group.epoch_record(replace(group.stored, group_epoch=group_epoch)))
     if topics != group.topics:
         turn.append(TopicsRecord(group.group_id, topics))

@@ -118,7 +118,8 @@ class ShareStateClient(OperationSubmitter):
                 if error is None:
                     backoff.reset()
                     if queue:
-                        # yield, because a local coordinator with one replica never suspends.
+                        # Yield to the event loop, because a local coordinator with one replica
+                        # never suspends.
                         await asyncio.sleep(0)
                 else:
                     await asyncio.sleep(backoff.next_seconds())
@@ -130,6 +131,7 @@ class ShareStateClient(OperationSubmitter):
             del self._queues[index], self._tasks[index]
 
     def _expire(self, queue: deque[_QueuedOperation], error: ProtocolError | None) -> None:
+        """Fail the queued operations whose deadline has passed."""
         while queue and queue[0].deadline_ms <= self._clock.now_ms():
             why = "it is overloaded" if error is None else error.message or error.code.name
             complete_future(queue.popleft().future, _unavailable_error(why))
@@ -179,6 +181,7 @@ class ShareStateClient(OperationSubmitter):
         return error.code in _RETRIED_CODES
 
     async def _call(self, index: int, operations: list[Operation]) -> list[Outcome]:
+        """Execute operations at the leader of partition `index`, which may be this broker."""
         topic = self._local.topic.metadata
         leader_id = None
         if topic is not None and index < len(topic.partitions):

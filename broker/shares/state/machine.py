@@ -4,6 +4,8 @@ A *share partition* is one partition as one share group (KIP-932) consumes it. T
 delivery state of each share partition that maps to this partition, and rebuilds it by replaying the
 log. A *snapshot* record has a whole state, and an *update* record has only changes. A *turn* is one
 decision of the coordinator, and collects its records and responses.
+
+`paced` lets a long loop yield to the event loop, and `no_pauses` marks a function that never does.
 """
 
 from __future__ import annotations

@@ -159,12 +159,17 @@ class ShareCoordinator:
         Raises the errors of `CoordinatorRuntime.submit`.
         """
         topic = self.topic.metadata
-        known = None if topic is None else self._metadata.state.partition(topic.topic_id, index)
+        partition_metadata = (
+            None if topic is None else self._metadata.state.partition(topic.topic_id, index)
+        )
         # Accept writes only while this broker's metadata shows its own leader epoch. Every stored
         # key then refers to a topic that was created before the next leader's election. If the next
         # leader does not know such a topic, the topic was deleted, and it may safely drop the
         # state.
-        if known is None or known.leader_epoch != self.runtime.leader_epoch(index):
+        if (
+            partition_metadata is None
+            or partition_metadata.leader_epoch != self.runtime.leader_epoch(index)
+        ):
             raise ProtocolError(
                 ErrorCode.NOT_COORDINATOR, f"the broker does not lead {SHARE_STATE_TOPIC}-{index}"
             )
@@ -205,6 +210,10 @@ class ShareCoordinator:
                         await asyncio.sleep(0)  # yield, because the check has read all keys
 
     def _needs_pruning(self, index: int, *, is_due: bool) -> bool:
+        """Return whether to prune partition `index`.
+
+        If the interval has passed (`is_due`), any outdated record or unneeded state suffices.
+        """
         machine = self.runtime.machine_at(index)
         try:
             partition = self._replicas.partition(SHARE_STATE_TOPIC, index)

@@ -116,6 +116,7 @@ def _decode_outcome(message: pb.Outcome) -> Outcome:
 
 
 def _decode_batches(numbers: Sequence[int]) -> tuple[StateBatch, ...]:
+    """Decode state batches from a flat list with four numbers for each batch."""
     values = iter(numbers[:])
     return tuple(
         StateBatch(first, last, DeliveryState(state), count)

@@ -60,22 +60,24 @@ def _with_records(
 
     This decompresses one batch at a time, and only batches with a wanted record.
     """
-    done = 0
+    letter_count = 0
     for position, header in iter_headers(source):
-        begin = done
-        while done < len(letters) and letters[done].offset <= header.last_offset:
-            done += 1
-        found: dict[int, Record | None] = {letter.offset: None for letter in letters[begin:done]}
-        if found and not header.is_control:
+        begin = letter_count
+        while letter_count < len(letters) and letters[letter_count].offset <= header.last_offset:
+            letter_count += 1
+        record_by_offset: dict[int, Record | None] = {
+            letter.offset: None for letter in letters[begin:letter_count]
+        }
+        if record_by_offset and not header.is_control:
             # Consumers may have rejected the batch because it is undecodable.
             with suppress(DecodeError):
                 for record in iter_records(source, position, header):
-                    if record.offset in found:
-                        found[record.offset] = record
-                    if record.offset >= letters[done - 1].offset:
+                    if record.offset in record_by_offset:
+                        record_by_offset[record.offset] = record
+                    if record.offset >= letters[letter_count - 1].offset:
                         break
-        for letter in letters[begin:done]:
-            yield letter, found[letter.offset]
-    if not done:
+        for letter in letters[begin:letter_count]:
+            yield letter, record_by_offset[letter.offset]
+    if not letter_count:
         for letter in letters:
             yield letter, None

@@ -98,7 +98,7 @@ class DeadLetterWriter:
         self.written = 0
         """Dead letters that are committed."""
         self.skipped = 0
-        """Records that are archived without a dead letter."""
+        """Records that the group has given up (archived) without a dead letter."""
         self.retries = 0
         """Attempts that failed because the topic was unavailable."""
         self._node_id = node_id
@@ -149,6 +149,7 @@ class DeadLetterWriter:
                 waiting.finished.cancel()
 
     async def _drain(self, key: ShareKey, queue: deque[_PendingRange]) -> None:
+        """Write one queue's letters until it is empty. The batch size halves after a refusal."""
         backoff = Backoff(first_ms=20, max_ms=1_000)
         count_max = LETTERS_MAX
         try:
@@ -189,6 +190,10 @@ class DeadLetterWriter:
                 copies = False
 
     async def _send(self, key: ShareKey, letters: list[Letter], *, copies: bool) -> int:
+        """Append one batch to the dead letter topic, and return how many letters it had.
+
+        `copies` is whether the letters include the key and value of their records.
+        """
         name = destination.topic_name(self._metadata.state, key.group_id)
         topic = destination.find_topic(self._metadata.state, self.settings, name)
         if topic is None:
@@ -232,8 +237,8 @@ class DeadLetterWriter:
             )
 
         async with self._copying:
-            found = await run_lookup(find)
-            data = b"" if found is None else await asyncio.to_thread(found.read)
+            log_slice = await run_lookup(find)
+            data = b"" if log_slice is None else await asyncio.to_thread(log_slice.read)
             return await asyncio.to_thread(
                 build_letters, key, source.topic, letters, data, timestamp_ms
             )
