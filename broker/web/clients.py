@@ -55,6 +55,11 @@ class NodeNetwork:
 
 
 class _Transport:
+    """Stands in for a connection to one broker.
+
+    `pending` has the ids of its open calls, in order.
+    """
+
     def __init__(self, network: NodeNetwork, address: str) -> None:
         self._network = network
         self._address = address
@@ -90,6 +95,7 @@ class NodeCluster(Cluster):
         super().__init__(THIS_BROKER_ADDRESS, options)
 
     def control(self) -> Connection:
+        """Return the connection for requests that any broker can serve."""
         if self._control is None or self._control.closed:
             self._control = self.open(self.bootstrap[0])
         return self._control

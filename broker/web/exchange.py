@@ -118,23 +118,24 @@ class Exchange:
         """
         deadline = None if seconds is None else time.monotonic() + seconds
         while not (
-            ready := [
+            replied_ids := [
                 pending_id for pending_id in call_ids if self._replies[pending_id] is not None
             ]
         ):
             if self._is_cancelled:
                 raise Cancelled
             try:
-                left = None if deadline is None else max(0.0, deadline - time.monotonic())
-                call_id, reply = self._incoming_replies.get(timeout=left)
+                seconds_left = None if deadline is None else max(0.0, deadline - time.monotonic())
+                call_id, reply = self._incoming_replies.get(timeout=seconds_left)
             except queue.Empty:
                 break
             if reply is not None and call_id in self._replies:
                 self._replies[call_id] = reply
                 self.metadata_offset = reply.metadata_offset
-        return ready
+        return replied_ids
 
     def result(self, call_id: int, kind: Any) -> Any:
+        """Return the result of a call that has its reply, decoded as `kind`. Raises Problem."""
         reply = self._replies.pop(call_id)
         assert reply is not None
         if reply.failure is not None:
@@ -143,20 +144,21 @@ class Exchange:
         return msgspec.msgpack.decode(reply.result, type=kind)
 
     def abandon(self, call_id: int) -> None:
+        """Forget a call, so that its reply is ignored."""
         self._replies.pop(call_id, None)
 
     def post_internally(self, serve: Callable[[Exchange], None], url: str, body: bytes) -> Response:
         """Let another part of this process serve a POST of the same user. Return its response."""
-        outer, (path, _, query) = self.request, url.partition("?")
+        original_request, (path, _, query) = self.request, url.partition("?")
         self.request = msgspec.structs.replace(
-            outer, method="POST", path=path, query=query.encode(), headers={}, body=body
+            original_request, method="POST", path=path, query=query.encode(), headers={}, body=body
         )
         self._captured_responses = []
         try:
             serve(self)
             return self._captured_responses[0]
         finally:
-            self.request, self._captured_responses = outer, None
+            self.request, self._captured_responses = original_request, None
 
     def respond(self, response: Response) -> None:
         """Send the response.

@@ -41,9 +41,9 @@ class GroupView:
         if self.group.state == "Dead":
             raise ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND, f"group '{group_id}' does not exist")
         self.is_share = self.group.type == "share"
-        counts = {topic.name: topic.partitions for topic in user.topics()}
+        partition_counts = {topic.name: topic.partitions for topic in user.topics()}
         rows = positions_of(user.admin, self.group).rows
-        self.rows = [row for row in rows if row.partition < counts.get(row.topic, 0)]
+        self.rows = [row for row in rows if row.partition < partition_counts.get(row.topic, 0)]
         """The partitions that exist, and that the group has an offset or a member for."""
 
     def progress(self) -> list[Progress]:
@@ -65,13 +65,14 @@ class GroupView:
         *cursor* of partition:offset pairs. If `topic` is None, the plan covers all topics of the
         group.
         """
-        count = None if topic is None else len(self._user.topic(topic).partitions)
-        to = parse_position(text, now_ms=round(time.time() * 1000), partitions=count)
-        chosen = self._partitions_to_reset(to, topic, partitions)
-        logs = logs_of(self._user.admin, chosen)
+        partition_count = None if topic is None else len(self._user.topic(topic).partitions)
+        to = parse_position(text, now_ms=round(time.time() * 1000), partitions=partition_count)
+        partition_keys = self._partitions_to_reset(to, topic, partitions)
+        logs = logs_of(self._user.admin, partition_keys)
         offsets = {row.key: row.offset for row in self.rows if row.offset is not None}
         if to.cursor is not None:
-            starts = {key: to.cursor[key[1]] for key in chosen}
+            # A cursor is planned as a shift by 0 from the cursor's own offsets.
+            starts = {key: to.cursor[key[1]] for key in partition_keys}
             for key, offset in starts.items():
                 check_offset(offset, logs.ends[key])
             target = ResetTarget(shift_by=0)
@@ -82,14 +83,19 @@ class GroupView:
             ResetStep(*key, offsets.get(key), new, logs.lag(key, new) or 0)
             for key, new in plan_reset(self._user.admin, logs, starts, target).items()
         ]
-        wanted = {} if target.offset is None else dict.fromkeys(chosen, target.offset)
+        requested_offsets = (
+            {} if target.offset is None else dict.fromkeys(partition_keys, target.offset)
+        )
         if target.shift_by is not None:
-            wanted = {key: starts.get(key, logs.starts[key]) + target.shift_by for key in chosen}
-        return plan, to.note, _out_of_range_warning(plan, wanted)
+            requested_offsets = {
+                key: starts.get(key, logs.starts[key]) + target.shift_by for key in partition_keys
+            }
+        return plan, to.note, _out_of_range_warning(plan, requested_offsets)
 
     def _partitions_to_reset(
         self, to: Position, topic: str | None, partitions: str
     ) -> list[TopicPartition]:
+        """Return the partitions that a reset to the position `to` changes. Raises Problem."""
         if topic is not None:
             indexes = parse_partitions(partitions, topic, len(self._user.topic(topic).partitions))
             if to.cursor is not None:

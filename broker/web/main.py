@@ -90,6 +90,7 @@ class Server:
                 pool = writers if _is_produce(message) else threads
                 pool.submit(owner, partial(self._serve, request_id))
             elif (exchange := self._exchanges.get(request_id)) is not None:
+                # Any other message is a `Cancel`, which is passed on as None.
                 exchange.on_reply(call_id, message if isinstance(message, Reply) else None)
             if isinstance(message, Cancel):
                 self._send(encode_frame(request_id, 0, message))

@@ -91,12 +91,13 @@ class Authenticator:
         self._credentials = Credentials(self._metadata)
         self._key_deriver = KeyDeriver()
         self._secret = secrets.token_bytes()
+        # The cached checks, as (expiry in monotonic ms, task) by a digest of address and header.
         self._checks: dict[bytes, tuple[int, asyncio.Task[Login | Problem]]] = {}
         self._checks_by_host: ItemsByOwner[bytes] = ItemsByOwner()
-        offered = {} if listener.sasl is None else listener.sasl.mechanisms
-        self._new_bearer_exchange = offered.get("OAUTHBEARER")
+        offered_mechanisms = {} if listener.sasl is None else listener.sasl.mechanisms
+        self._new_bearer_exchange = offered_mechanisms.get("OAUTHBEARER")
         self.accepts_tokens = self._new_bearer_exchange is not None
-        self.accepts_passwords = any(name != "OAUTHBEARER" for name in offered)
+        self.accepts_passwords = any(name != "OAUTHBEARER" for name in offered_mechanisms)
 
     def refusal(self, detail: str | None = None) -> Problem:
         """Return the response to a request without a valid login."""
@@ -124,10 +125,12 @@ class Authenticator:
             principal = self._listener.principal_rules.principal(tls.getpeercert(True) or b"")
         except ValueError as error:
             raise self.refusal(str(error)) from None
-        expires = ssl.cert_time_to_seconds(str((tls.getpeercert() or {})["notAfter"]))
+        expiry_seconds = ssl.cert_time_to_seconds(str((tls.getpeercert() or {})["notAfter"]))
         if not self._metadata.state.admits(principal):
             raise self.refusal(_CUT_OFF_MESSAGE)
-        login = self._create_login(VerifiedIdentity(principal, expires_timestamp_ms=expires * 1000))
+        login = self._create_login(
+            VerifiedIdentity(principal, expires_timestamp_ms=expiry_seconds * 1000)
+        )
         if not login.is_valid():
             raise self.refusal("the client's certificate has expired")
         self._audit_login(principal, "SSL", host)
@@ -152,6 +155,7 @@ class Authenticator:
         return login if login.is_valid() else None
 
     def is_cut_off(self, login: Login) -> bool:
+        """Whether an administrator has revoked the user's access since this login began."""
         return not self._metadata.state.admits(login.principal, login.cut_off_timestamp_ms + 1)
 
     async def by_header(self, authorization: str, host: str) -> Login:
@@ -191,11 +195,16 @@ class Authenticator:
     async def by_token(self, token: str, host: str) -> Login:
         if self._new_bearer_exchange is None:
             raise self.refusal()
+        # The client's first message of SASL OAUTHBEARER (RFC 7628).
         message = f"n,,\x01auth=Bearer {token}\x01\x01"
         step = self._new_bearer_exchange().step(message.encode(errors="replace"))
         return self._create_login(await self._authenticate(step, "OAUTHBEARER", host))
 
     async def by_provider(self, proving: Awaitable[VerifiedIdentity], host: str) -> Login:
+        """Return the login of a user of single sign-on.
+
+        `proving` verifies the provider's response.
+        """
         return self._create_login(await self._authenticate(proving, SIGN_ON_MECHANISM, host))
 
     async def _check_header(self, authorization: str, host: str) -> Login | Problem:
@@ -224,10 +233,10 @@ class Authenticator:
         `user` is the name that came with a password.
         """
         try:
-            proof = await step
-            assert isinstance(proof, VerifiedIdentity)
+            identity = await step
+            assert isinstance(identity, VerifiedIdentity)
             await self._apply_login_delay(host, user, is_right=True)
-            self._check_admitted(proof)
+            self._check_admitted(identity)
         except AuthenticationUnavailable as error:
             reason = f"the login cannot be checked at present: {error}"
             self._gateway.server.client_log.warning(host, f"client at {host}", reason)
@@ -242,28 +251,32 @@ class Authenticator:
             await self._apply_login_delay(host, user, is_right=False)
             raise self.refusal(str(error)) from None
         self._count_outcome(mechanism, is_right=True)
-        self._audit_login(proof.principal, mechanism, host)
-        return proof
+        self._audit_login(identity.principal, mechanism, host)
+        return identity
 
-    def _check_admitted(self, proof: VerifiedIdentity) -> None:
+    def _check_admitted(self, identity: VerifiedIdentity) -> None:
         """Raise AuthenticationFailed if the user is cut off, or its token is older than a cut-off.
 
         The caller must create the `Login` without an await after this check. A cut-off that arrived
         in between would be too late for this check, and the login would record it as an earlier
         one.
         """
-        state, issued_ms = self._metadata.state, proof.issued_timestamp_ms
-        if not state.admits(proof.principal):
-            raise AuthenticationFailed(_CUT_OFF_MESSAGE, f"{proof.principal!r} is cut off")
+        state, issued_ms = self._metadata.state, identity.issued_timestamp_ms
+        if not state.admits(identity.principal):
+            raise AuthenticationFailed(_CUT_OFF_MESSAGE, f"{identity.principal!r} is cut off")
         if issued_ms is not None and not state.admits(
-            proof.principal, node_timestamp_ms(self._clock, issued_ms)
+            identity.principal, node_timestamp_ms(self._clock, issued_ms)
         ):
             raise AuthenticationFailed(
                 "the token is older than a cut-off of its user; get a new one",
-                f"the token of {proof.principal!r} was issued before its cut-off",
+                f"the token of {identity.principal!r} was issued before its cut-off",
             )
 
     async def _apply_login_delay(self, host: str, user: str | None, *, is_right: bool) -> None:
+        """Sleep to slow down password guessing.
+
+        `is_right` is whether the credentials were correct.
+        """
         sasl = self._listener.sasl
         base_ms = 0 if sasl is None else sasl.failure_delay_ms
         delay_ms = 0 if is_right else base_ms
@@ -283,13 +296,13 @@ class Authenticator:
         if self._listener.sasl is not None and mechanism != SIGN_ON_MECHANISM:
             self._listener.sasl.outcomes[mechanism, is_right] += 1
 
-    def _create_login(self, proof: VerifiedIdentity, credential_digest: bytes = b"") -> Login:
+    def _create_login(self, identity: VerifiedIdentity, credential_digest: bytes = b"") -> Login:
         login = Login(
-            proof.principal,
+            identity.principal,
             lambda: self._is_login_valid(login),
-            proof.groups,
-            self._metadata.state.cut_off_timestamp_ms(proof.principal),
-            proof.expires_timestamp_ms,
+            identity.groups,
+            self._metadata.state.cut_off_timestamp_ms(identity.principal),
+            identity.expires_timestamp_ms,
             credential_digest,
         )
         return login

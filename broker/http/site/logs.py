@@ -42,6 +42,8 @@ async def collect_log_facts(
     `ranges` maps each topic to (first partition index, index after the last). With `details`, the
     result has values for single partitions besides the sums by topic. Sizes in bytes are included
     only `with_sizes`.
+
+    `paced` iterates over its argument, and lets the event loop run during a long loop.
     """
     request = LogsRequest()
     for name, (first, end) in paced(ranges.items()):

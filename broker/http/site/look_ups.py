@@ -78,6 +78,8 @@ def simple_lookup_response(
     """Return the response body for a request that `is_simple_lookup`.
 
     Returns None if the web process must respond instead, for example with an error.
+
+    `may` checks the user's right on a subject.
     """
     get_match, operation = _GET_SCHEMA_PATH.fullmatch(path), Operation.READ
     by_id = bool(get_match and get_match["id"])
@@ -95,12 +97,16 @@ def simple_lookup_response(
         )
         is_alias = state.alias_target(subject) is not None
         versions = [] if version is None or version.deleted or is_alias else [version]
-    found = next((candidate for candidate in versions if may(operation, candidate.subject)), None)
-    if found is None or len(found.content.text) > FAST_PATH_CHARACTERS_MAX:
+    permitted_version = next(
+        (candidate for candidate in versions if may(operation, candidate.subject)), None
+    )
+    if permitted_version is None or len(permitted_version.content.text) > FAST_PATH_CHARACTERS_MAX:
         return None
-    if found.content.metadata or found.content.rule_set:  # they might be too large for this path
+    if (
+        permitted_version.content.metadata or permitted_version.content.rule_set
+    ):  # they might be too large for this path
         return None
-    return encode(response_fields(found, by_id=by_id)).encode()
+    return encode(response_fields(permitted_version, by_id=by_id)).encode()
 
 
 def _versions_with_same_text(state: RegistryState, subject: str, body: bytes) -> list[Version]:

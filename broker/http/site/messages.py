@@ -44,6 +44,8 @@ _ENCODER: Final = msgspec.msgpack.Encoder()
 
 
 class Settings(Struct, tag=True):
+    """The node's settings that the web process needs."""
+
     node_id: int
     needs_login: bool
     accepts_passwords: bool
@@ -99,6 +101,8 @@ class Failure(Struct):
 
 
 class Reply(Struct, tag=True):
+    """The node's reply to a call. `result` is the MessagePack of the call's `returns` type."""
+
     metadata_offset: int
     result: Raw
     failure: Failure | None = None
@@ -133,6 +137,7 @@ class LogFacts(Struct):
     records: dict[str, int] = field(default_factory=dict)
     """The number of offsets between the log start offsets and the high watermarks, by topic."""
     leader_bytes: dict[str, int] = field(default_factory=dict)
+    """The total size of the leaders' logs, by topic."""
     bounds: dict[str, dict[int, tuple[int, int]]] = field(default_factory=dict)
     """The leader's (log start offset, high watermark), by topic and partition."""
     sizes: dict[int, dict[tuple[str, int], int]] = field(default_factory=dict)
@@ -264,6 +269,7 @@ class BeginSignOn(Call[str]):
 
     returns = str
     target: str
+    """The console page to open after the login."""
 
 
 class FinishSignOn(Call[str]):

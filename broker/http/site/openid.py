@@ -118,9 +118,9 @@ class Provider:
         tokens = self._redeem_code(provider, attempt, response["code"])
         claims = self._verify_claims(provider, attempt, tokens)
         settings = self._settings
-        wanted = filter(None, (settings.user_claim, settings.groups_claim))
+        needed_claims = filter(None, (settings.user_claim, settings.groups_claim))
         if "userinfo_endpoint" in provider and (
-            not all(_has_claim(claims, claim) for claim in wanted)
+            not all(_has_claim(claims, claim) for claim in needed_claims)
             or lacks_email_or_phone_verification(
                 claims, settings.user_claim
             )  # as in Okta's short ID tokens
@@ -130,12 +130,12 @@ class Provider:
                 raise _login_error("the provider's UserInfo describes another user")
             claims = with_user_info(claims, user_info, settings.user_claim)
         try:
-            proof = identity_from_claims(claims, self._principal_settings)
+            identity = identity_from_claims(claims, self._principal_settings)
         except AuthenticationFailed as error:
             raise _login_error(error.cause) from None
         # An ID token expires within minutes and only proves this login. Its issue and expiry times
         # are dropped, so that they do not limit the console session.
-        return VerifiedIdentity(proof.principal, groups=proof.groups)
+        return VerifiedIdentity(identity.principal, groups=identity.groups)
 
     def _fetch_configuration(self) -> dict[str, Any]:
         configuration = self._fetch(self._issuer + "/.well-known/openid-configuration")
@@ -144,8 +144,8 @@ class Provider:
             raise AuthenticationUnavailable(
                 f"the provider calls itself {issuer!r}; correct http.oidc.issuer"
             )
-        optional = {"userinfo_endpoint"} & configuration.keys()
-        for name in ("authorization_endpoint", "token_endpoint", "jwks_uri", *optional):
+        optional_endpoints = {"userinfo_endpoint"} & configuration.keys()
+        for name in ("authorization_endpoint", "token_endpoint", "jwks_uri", *optional_endpoints):
             url = configuration.get(name)
             if not isinstance(url, str) or not is_secure_url(url):
                 raise AuthenticationUnavailable(
@@ -158,6 +158,10 @@ class Provider:
     def _redeem_code(
         self, provider: Mapping[str, Any], attempt: LoginAttempt, code: str
     ) -> dict[str, Any]:
+        """Exchange the authorization code for tokens.
+
+        `provider` is the provider's configuration.
+        """
         secret, method = self._settings.client_secret, "client_secret_basic"
         if path := self._settings.client_secret_file:
             try:
@@ -181,6 +185,7 @@ class Provider:
     def _verify_claims(
         self, provider: Mapping[str, Any], attempt: LoginAttempt, tokens: Mapping[str, Any]
     ) -> dict[str, Any]:
+        """Verify the ID token in `tokens`, and return its claims."""
         if not isinstance(tokens.get("id_token"), str):
             raise _login_error("the provider has sent no ID token; allow the scope openid there")
         key_set = self._fetch(provider["jwks_uri"])
@@ -228,6 +233,7 @@ class Provider:
     def _fetch(
         self, url: str, headers: Mapping[str, str] | None = None, form: bytes | None = None
     ) -> dict[str, Any]:
+        """Return the JSON object at `url`. With a `form`, the request is a POST."""
         return _parse_json(url, self._request(url, headers, form), may_refuse=form is not None)
 
     def _request(

@@ -60,6 +60,8 @@ class WebProcess:
     def __init__(self, settings: messages.Settings) -> None:
         self._settings = settings
         self._is_requested = asyncio.Event()
+        # Resolves to the stream to the process, or to None if the start fails. The attribute is
+        # None while no request has asked for a process.
         self._started: asyncio.Future[asyncio.StreamWriter | None] | None = None
         self._inboxes: dict[int, Inbox] = {}
         self._request_ids = itertools.count(1)
@@ -126,6 +128,7 @@ class WebProcess:
                 self._start_silence_timeout()
 
     async def run(self) -> None:
+        """Start the process whenever a request needs it and none is running."""
         loop = asyncio.get_running_loop()
         while True:
             await self._is_requested.wait()
@@ -139,26 +142,27 @@ class WebProcess:
             await asyncio.sleep(next_start - loop.time())
 
     async def _run_once(self) -> None:
-        ours, theirs = socket.socketpair()
-        with ours, theirs:
+        """Start the process, and exchange frames with it until it ends or is stuck."""
+        node_socket, child_socket = socket.socketpair()
+        with node_socket, child_socket:
             process = await asyncio.create_subprocess_exec(
                 *python_command(_CHILD_PYTHON_CODE, __version__),
                 env={**_ALLOCATOR_ENVIRONMENT, **os.environ},
-                stdin=theirs.fileno(),
+                stdin=child_socket.fileno(),
                 stdout=asyncio.subprocess.DEVNULL,
                 stderr=asyncio.subprocess.PIPE,
                 pass_fds=inherited_descriptors(),
             )
-            theirs.close()
+            child_socket.close()
             assert process.stderr is not None
-            logging_errors = asyncio.create_task(_log_errors(process.stderr))
+            stderr_task = asyncio.create_task(_log_errors(process.stderr))
             try:
-                await self._exchange_frames(ours)
+                await self._exchange_frames(node_socket)
             finally:
                 with contextlib.suppress(ProcessLookupError):
                     process.kill()
                 await process.wait()
-                await logging_errors
+                await stderr_task
         logger.warning(
             "the web process has ended with code %d; the next request starts it again",
             process.returncode,
@@ -181,6 +185,7 @@ class WebProcess:
             self._end_requests()
 
     async def _receive(self, reader: asyncio.StreamReader, silence: asyncio.Timeout) -> None:
+        """Put each frame into its request's inbox. Any frame stops the `silence` timeout."""
         for count in itertools.count(1):
             length = int.from_bytes(await reader.readexactly(LENGTH_BYTES))
             request_id, call_id, call = _DECODER.decode(await reader.readexactly(length))
@@ -199,6 +204,7 @@ class WebProcess:
             )
 
     def _end_requests(self) -> None:
+        """Notify all waiting requests that the process has ended."""
         if self._started is not None and not self._started.done():
             self._started.set_result(None)
         self._started = self._silence_timeout = None

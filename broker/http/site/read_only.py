@@ -48,6 +48,7 @@ def is_read_only_request(frame: bytes) -> bool:
     if key == ApiKey.OTTLA_CALL:
         position = _body_position(frame, key, version)
         return _is_read_only_call(OttlaCallRequest.decode(frame, version, position))
+    # A call about mirror links may be embedded in a request that alters settings.
     if key == ApiKey.INCREMENTAL_ALTER_CONFIGS and MIRROR.encode() in frame:
         position = _body_position(frame, key, version)
         call = embedded_call(IncrementalAlterConfigsRequest.decode(frame, version, position))

@@ -113,6 +113,7 @@ class RegistryRelay:
         """
         services = self._gateway.broker.services
         assert services.schemas is not None
+        # The follower is this node's in-memory copy of the schemas topic. It is not a replica.
         follower = services.schemas()
 
         def may(operation: Operation, subject: str) -> bool:

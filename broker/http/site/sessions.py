@@ -145,21 +145,22 @@ class Sessions:
             await self._sync_with_brokers(ConsoleSession(id=session_id, has_ended=True))
 
     async def _sync_with_brokers(self, update: ConsoleSession) -> None:
-        services, known = self._services, self.table.merge(update)
+        """Apply `update`, send the session to the other brokers, and merge their responses."""
+        services, local_session = self._services, self.table.merge(update)
 
         async def compare(broker_id: int) -> None:
             with contextlib.suppress(ProtocolError, TimeoutError):
                 async with asyncio.timeout(SYNC_TIMEOUT_SECONDS):
-                    self.table.merge(await self._gateway.share_session(broker_id, known))
+                    self.table.merge(await self._gateway.share_session(broker_id, local_session))
 
         state = services.metadata.state
         if finalized_level(state) >= Level.SHARED_SESSIONS:
-            others = [
+            other_broker_ids = [
                 broker.broker_id
                 for broker in state.brokers.values()
                 if not broker.fenced and broker.broker_id != services.node_id
             ]
-            await asyncio.gather(*map(compare, others))
+            await asyncio.gather(*map(compare, other_broker_ids))
         self.table.on_synced_with_brokers(update.id, services.clock.now_ms())
 
 

@@ -57,8 +57,8 @@ class SignOn:
         """
         attempt = LoginAttempt(redirect_uri, cookie.partition(":")[0])
         state = query.get("state", "")
-        expected = attempt.value("state")
-        if not attempt.secret or not hmac.compare_digest(expected.encode(), state.encode()):
+        expected_state = attempt.value("state")
+        if not attempt.secret or not hmac.compare_digest(expected_state.encode(), state.encode()):
             raise Problem(403, "this login has expired, or began in another browser; log in again")
         return await self._run(host, lambda: self._provider.prove(attempt, query))
 
@@ -71,6 +71,10 @@ class SignOn:
         return "ottla-login-" + state.encode().hex()[:24]
 
     async def _run(self, host: str, work: Callable[[], T]) -> T:
+        """Run `work` in a thread.
+
+        Raises Problem 429 if the address `host` uses too many threads.
+        """
         if self._threads_by_address[host] >= THREADS_PER_ADDRESS_MAX:
             raise Problem(429, "too many logins from your address are in progress; try again")
         self._threads_by_address[host] += 1

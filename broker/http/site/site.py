@@ -77,6 +77,8 @@ class WebSite:
     """The ASGI application of the site.
 
     The constructor runs in a worker thread, so it must not read the cluster's metadata.
+
+    `exposure` describes how clients reach the site, such as whether they need TLS and a login.
     """
 
     def __init__(
@@ -149,6 +151,7 @@ class WebSite:
             await exchange.find_user()
             bytes_max = LOGIN_FORM_BYTES_MAX if exchange.login is None else BODY_BYTES_MAX
             principal = None if exchange.login is None else exchange.login.principal
+            # The owner is the user or address against whose limits the connection and body count.
             owner = owner_of(principal, exchange.sender.address)
             scope["state"][CONNECTION_STATE_KEY].set_owner(owner)
             async with self._receive_body(request, bytes_max, owner) as body:
@@ -199,6 +202,7 @@ class WebSite:
         if not (web.api if is_api else web.console):
             name = "http.api.enable" if is_api else "http.console.enable"
             raise Problem(404, f"{name} is false on this broker")
+        # `direct` is the TCP peer, which may be a proxy. `sender` is the client behind it.
         direct, headers = exchange.sender, request.headers
         sender = exchange.sender = sender_of(direct.address, direct.scheme, headers, self.proxies)
         if sender.scheme != "https" and self.exposure.needs_tls:
@@ -402,6 +406,7 @@ class _SiteRequest:
     async def _execute_call(self, call: Any) -> object:
         site = self._site
         match call:
+            # The part has been sent already. The empty reply lets the web process continue.
             case Respond():
                 pass
             case messages.LogIn(user, password, token):
@@ -495,6 +500,7 @@ class _SiteRequest:
         self._new_cookies.append(cookie)
 
     def _audit_read(self) -> None:
+        """Record a successful GET in the audit log, unless it is for a static file."""
         site, login = self._site, self.login
         audit = site.gateway.broker.audit
         if (
@@ -506,6 +512,7 @@ class _SiteRequest:
             audit.note_read_http(session, self.path)
 
     async def respond(self, part: Respond) -> None:
+        # The web process sends status 0 to abort a response that has begun.
         if not part.status:
             raise Problem(500, "the response has failed")
         if not self.has_begun:

@@ -45,6 +45,8 @@ class UserView:
     """Serves the calls of one HTTP request.
 
     Long loops yield to the event loop through `paced`, and the metadata may change each time.
+
+    `history` samples the cluster. Its `Snapshot` has the latest report, or *pulse*, of each broker.
     """
 
     def __init__(
@@ -76,6 +78,7 @@ class UserView:
 
         if self._settings.web.read_only:
             raise read_only.refusal()
+        # Each action is a right that the records need. `Work` lets the event loop run meanwhile.
         actions = await Work(lambda: actions_of(paced(call.records)))
         await for_each(
             actions, lambda action: self._require(action.operation, action.resource, action.name)
@@ -116,13 +119,13 @@ class UserView:
                 return [_topic_row(topic) for topic in self._visible_topics()]
             case messages.DescribeLogs(ranges, details):
                 visible_ranges = {
-                    n: r
-                    for n, r in paced(ranges.items())
-                    if self._may_describe(ResourceType.TOPIC, n)
+                    topic_name: index_range
+                    for topic_name, index_range in paced(ranges.items())
+                    if self._may_describe(ResourceType.TOPIC, topic_name)
                 }
-                sizes = self._may_describe(ResourceType.CLUSTER)
+                may_see_sizes = self._may_describe(ResourceType.CLUSTER)
                 return await collect_log_facts(
-                    self._gateway, visible_ranges, details=details, with_sizes=sizes
+                    self._gateway, visible_ranges, details=details, with_sizes=may_see_sizes
                 )
             case messages.DescribeHealth():
                 return self._health(await self._history.latest())
@@ -180,7 +183,7 @@ class UserView:
 
     def _address_of(self, broker: BrokerRegistration) -> str:
         """Return the address at which clients of the user's listener reach a broker."""
-        named = [
+        listener_endpoints = [
             endpoint
             for endpoint in broker.endpoints
             if endpoint.name == self._session.listener_name
@@ -188,7 +191,7 @@ class UserView:
         return next(
             (
                 str(Address(endpoint.host, endpoint.port))
-                for endpoint in (*named, *broker.endpoints)
+                for endpoint in (*listener_endpoints, *broker.endpoints)
             ),
             "",
         )
@@ -212,6 +215,9 @@ class UserView:
         return lags
 
     def _health(self, snapshot: Snapshot | None) -> Health:
+        """Build the health report from the metadata and the snapshot, as far as the user may see
+        it.
+        """
         state = self._services.metadata.state
         controller_id = state.controller_id if self._gateway.broker.client.caught_up else None
         addresses = {
@@ -219,14 +225,14 @@ class UserView:
         }
         rows = broker_rows(state, snapshot, addresses)
         all_topics = [*state.topics.values()]
-        topics = [
+        visible_topics = [
             topic
             for topic in paced(all_topics)
             if self._may_describe(ResourceType.TOPIC, topic.name)
         ]
         facts = metadata_facts(
             state,
-            topics,
+            visible_topics,
             rows,
             node_id=self._services.node_id,
             controller_id=controller_id,
@@ -243,12 +249,14 @@ class UserView:
             ]
             health.samples = [*self._history.samples]
             health.restore_point = self._restore_point()
-            visible = None
-            if len(topics) < len(all_topics):
+            topic_visibility = None
+            if len(visible_topics) < len(all_topics):
                 facts = replace(facts, unseen=[UncheckedPart(HIDDEN_TOPICS_LABEL, Reason.RIGHTS)])
-                visible = VisibleTopics(self._services.authorizer, self._session, state.topic_ids)
+                topic_visibility = VisibleTopics(
+                    self._services.authorizer, self._session, state.topic_ids
+                )
             if snapshot is not None:
-                facts = add_node_reports(facts, snapshot, visible=visible)
+                facts = add_node_reports(facts, snapshot, visible=topic_visibility)
         else:
             subject = "the controllers and the problems of the nodes"
             facts = replace(facts, unseen=[UncheckedPart(subject, Reason.RIGHTS)])
@@ -258,6 +266,7 @@ class UserView:
         return health
 
     def _restore_point(self) -> str | None:
+        """Return the age of the latest complete backup as text, or None without an archive."""
         archive = self._services.archive
         if archive is None:
             return None

@@ -84,6 +84,7 @@ class Api:
 
     def _serve_operation(self, exchange: Exchange) -> None:
         request = exchange.request
+        # A route is (operations by HTTP method, percent-encoded path parameters by name).
         route = self._router.find(request.path)
         if route is None:
             raise Problem(404, f"there is no such path; {OPENAPI_PATH} lists all of them")
@@ -124,6 +125,7 @@ class Api:
 
 
 def _stream_with_error_event(stream: Iterator[bytes]) -> Iterator[bytes]:
+    """Yield the stream's events. If the stream fails, yield a last event named `problem`."""
     try:
         yield from stream
     except EXPECTED_ERRORS as error:

@@ -68,15 +68,18 @@ def to_api_record(record: ConsumerRecord, value_format: str) -> Record:
 
 
 def _to_decoded_record(record: ConsumerRecord, value_format: str, decoder: Decoder) -> Record:
+    """Return the API record, with the JSON of each key, value or header that needed decoding."""
+
     def json_of(decoded: Shown) -> Raw | UnsetType:
+        # Plain JSON needs no decoding, unless a schema registry's prefix (byte 0 or 1) precedes it.
         is_encoded = decoded.is_json and (decoded.kind != "JSON" or decoded.data[0] <= 1)
         return Raw(decoded.text.encode()) if is_encoded else UNSET
 
     result = to_api_record(record, value_format)
     result.key_decoded = json_of(decoder.key(record))
     result.value_decoded = json_of(decoder.value(record))
-    for header, stored in zip(result.headers, record.headers, strict=True):
-        header.value_decoded = json_of(decoder.header(*stored))
+    for header, stored_header in zip(result.headers, record.headers, strict=True):
+        header.value_decoded = json_of(decoder.header(*stored_header))
     return result
 
 
@@ -176,6 +179,7 @@ class _FilteredReader:
 def read(call: Call[ReadQuery, None]) -> Records:
     filtered_reader = _FilteredReader(call, call.query.start)
     records = filtered_reader.read_records(call.query.limit, call.query.wait)
+    # `left` is the number of offsets that the search has not reached yet.
     remaining = filtered_reader.reader.left if filtered_reader.filter else UNSET
     return Records(
         records,
@@ -206,23 +210,24 @@ def follow(call: Call[FollowQuery, None]) -> Iterator[bytes]:
         # A server-sent event with an id and no data is not delivered to the application. The client
         # still stores the id, and continues from that cursor if it reconnects.
         yield f"{comments}retry: 1000\nid: {cursor_text(cursor)}\n\n".encode()
-        count = 0
+        sent_count = 0
         last_activity = last_sent = time.monotonic()
-        while not query.limit or count < query.limit:
+        while not query.limit or sent_count < query.limit:
             limit = (
-                min(query.limit - count, _EVENTS_PER_WRITE_MAX)
+                min(query.limit - sent_count, _EVENTS_PER_WRITE_MAX)
                 if query.limit
                 else _EVENTS_PER_WRITE_MAX
             )
-            partitions = len(user.topic(reader.topic).partitions)
-            if not query.partition.strip() and partitions > len(cursor):
-                added = parse_partitions("", reader.topic, partitions, PARTITIONS_MAX)
-                reader.assign(dict.fromkeys(added, 0) | reader.cursor())
+            partition_count = len(user.topic(reader.topic).partitions)
+            # Partitions that were added to the topic meanwhile are read from offset 0.
+            if not query.partition.strip() and partition_count > len(cursor):
+                all_indexes = parse_partitions("", reader.topic, partition_count, PARTITIONS_MAX)
+                reader.assign(dict.fromkeys(all_indexes, 0) | reader.cursor())
             cursor = reader.cursor()
             events = _encode_events(
                 filtered_reader.read_records(limit, min(query.idle or 1, 1)), cursor
             )
-            count += len(events)
+            sent_count += len(events)
             now = time.monotonic()
             if events or reader.left:
                 last_activity = now

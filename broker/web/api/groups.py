@@ -111,9 +111,13 @@ class ResetPlan(Struct):
 
 def list_groups(call: Call[ListGroupsQuery, None]) -> Groups:
     query = call.query
-    later = [group for group in call.user.admin.list_groups() if group.group_id > query.after]
-    summaries = [GroupSummary(g.group_id, g.type.lower(), g.state) for g in later[: query.limit]]
-    return Groups(summaries, summaries[-1].group if len(later) > query.limit else None)
+    remaining_groups = [
+        group for group in call.user.admin.list_groups() if group.group_id > query.after
+    ]
+    summaries = [
+        GroupSummary(g.group_id, g.type.lower(), g.state) for g in remaining_groups[: query.limit]
+    ]
+    return Groups(summaries, summaries[-1].group if len(remaining_groups) > query.limit else None)
 
 
 def describe(call: Call[None, None]) -> Group:

@@ -113,6 +113,7 @@ class Membership:
         self._user.cluster.retry(f"leaving {self._link.subject}", attempt)
 
     def _join(self, topic: str) -> dict[Uuid, list[int]]:
+        """Send heartbeats until the assignment stops changing, and return it by topic id."""
         member = self._describe()
         member_epoch = _JOIN_EPOCH if member is None else member.member_epoch
         assignment = [] if member is None else member.assignment.topic_partitions
@@ -135,11 +136,11 @@ class Membership:
                 refuse_share_group(self._user, self._link.group_id)
                 raise Problem(409, f"{self._link.subject}: {response.error_message}")
             self._link.check(response.error_code, message=response.error_message)
-            before, member_epoch = owned, response.member_epoch
+            previously_owned, member_epoch = owned, response.member_epoch
             if response.assignment is not None:
                 assigned = response.assignment.topic_partitions
                 owned = {entry.topic_id: sorted(entry.partitions) for entry in assigned}
-            if owned == before:
+            if owned == previously_owned:
                 break
         return owned
 
@@ -173,6 +174,7 @@ class Membership:
                 self._link.check(partition.error_code)
 
     def _describe(self) -> Member | None:
+        """Return the member as the coordinator knows it, or None if it is not in the group."""
         request = ConsumerGroupDescribeRequest([self._link.group_id])
         key = ApiKey.CONSUMER_GROUP_DESCRIBE
         (group,) = self._link.ask(key, request, ConsumerGroupDescribeResponse).groups

@@ -104,9 +104,14 @@ def poll(call: Call[None, Poll]) -> Polled:
     if body.start == "latest":
         # Commit the current end of each partition that has no offset yet. Otherwise the next poll
         # would start at a later end, and skip the records that arrived in between.
-        new = {index: end for index, end in ends.items() if index not in committed}
-        _commit(user, group_id, body.member, {(body.topic, i): end for i, end in new.items()})
-        committed |= new
+        initial_offsets = {index: end for index, end in ends.items() if index not in committed}
+        _commit(
+            user,
+            group_id,
+            body.member,
+            {(body.topic, i): end for i, end in initial_offsets.items()},
+        )
+        committed |= initial_offsets
     reader.assign(reader.positions(positions.Position("cursor", cursor=committed), ranges))
     records = reader.read_records(body.limit, ends, round(body.wait * 1000))
     offsets = [

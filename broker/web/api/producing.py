@@ -209,6 +209,7 @@ def _has_rest_proxy_content_type(call: Call[Any, Any]) -> bool:
 
 
 def _looks_like_batch_request(body: bytes) -> bool:
+    """Whether the body has the form of a batch request or of a request to the REST Proxy."""
     body = body.removeprefix(b"\xef\xbb\xbf")
     with contextlib.suppress(msgspec.DecodeError, ValueError, RecursionError):
         if b'"records"' in body:
@@ -223,6 +224,10 @@ def _looks_like_batch_request(body: bytes) -> bool:
 def _field_to_bytes(
     where: str, text: str | UnsetType | None, encoded: str | UnsetType, json: bytes = b""
 ) -> bytes | None:
+    """Return the bytes of a field that is given as text, base64 or JSON, or None for null.
+
+    `where` names the field in errors.
+    """
     if (text is not UNSET) + (encoded is not UNSET) + bool(json) > 1:
         raise Problem(422, f"{where} is given in two forms; keep one")
     if encoded is not UNSET:

@@ -94,13 +94,13 @@ class Topic(Struct):
 
 def list_topics(call: Call[ListTopicsQuery, None]) -> Topics:
     query = call.query
-    later = (topic for topic in call.user.topics() if topic.name > query.after)
-    found = heapq.nsmallest(query.limit + 1, later, key=lambda topic: topic.name)
+    remaining_topics = (topic for topic in call.user.topics() if topic.name > query.after)
+    first_topics = heapq.nsmallest(query.limit + 1, remaining_topics, key=lambda topic: topic.name)
     summaries = [
         TopicSummary(t.name, t.partitions, t.replication_factor, t.internal)
-        for t in found[: query.limit]
+        for t in first_topics[: query.limit]
     ]
-    return Topics(summaries, summaries[-1].name if len(found) > query.limit else None)
+    return Topics(summaries, summaries[-1].name if len(first_topics) > query.limit else None)
 
 
 def create(call: Call[None, NewTopic]) -> TopicSummary:

@@ -208,6 +208,7 @@ def remove_right(request: PageRequest) -> Redirect:
 
 
 def _acl_id(entry: Acl) -> str:
+    """Return a hash that identifies an ACL in a URL."""
     return hashlib.sha256(ascii(entry).encode()).hexdigest()[:32]
 
 

@@ -131,6 +131,7 @@ class Console:
 
     def _serve_page(self, exchange: Exchange) -> None:
         request = exchange.request
+        # A route is (page, percent-encoded path parameters by name).
         route = self._router.find(request.path)
         if route is None:
             raise Problem(404, "there is no such page")
@@ -146,6 +147,7 @@ class Console:
             exchange.respond(self._respond(request, route[0], page_request))
 
     def _respond(self, request: Request, page: Page, page_request: PageRequest) -> Response:
+        """Run the action of a posted form. If there is none or it fails, show the page."""
         result: Result | None = None
         problem = None
         if request.method == "POST":
@@ -182,13 +184,14 @@ class Console:
             "done": dict(parse_qsl(request.query.decode("latin-1"))).get("done"),
             **view.values,
         }
-        shown: Problem | None = values["problem"]
-        status = 200 if shown is None else shown.status
+        shown_problem: Problem | None = values["problem"]
+        status = 200 if shown_problem is None else shown_problem.status
         if status == 401:  # A 401 would make the browser open its own password dialog.
             status = 403
         return Response(self._renderer.render(view.template, values), "text/html", status)
 
     def _log_in(self, exchange: Exchange) -> Response:
+        """Serve the login form, the start of single sign-on, or the return from the provider."""
         request = exchange.request
         target = _safe_redirect_target(_parse_urlencoded(request.query).get("next", ""))
         form: Mapping[str, str] = {}

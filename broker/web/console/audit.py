@@ -22,14 +22,16 @@ def show(request: PageRequest) -> View:
         user.require(Operation.READ, ResourceType.TOPIC, settings.audit_topic)
         if user.find_topic(settings.audit_topic) is not None:
             listing = RecordListing(request, settings.audit_topic)
-            found, next_query = listing.page(listing.ranges())
-            lines = [record.value or b"" for record in found.records]
-            onward_url = request.link(**next_query) if found.cursor else None
+            search_result, next_query = listing.page(listing.ranges())
+            lines = [record.value or b"" for record in search_result.records]
+            onward_url = request.link(**next_query) if search_result.cursor else None
     elif settings.has_audit_file:
         search_text = request.query.get("text", "").encode().lower()
-        newest = reversed(user.node.call(ReadAuditFile()).splitlines())
+        newest_first = reversed(user.node.call(ReadAuditFile()).splitlines())
         lines = [
-            *islice((line for line in newest if search_text in line.lower()), RECORDS_PER_PAGE)
+            *islice(
+                (line for line in newest_first if search_text in line.lower()), RECORDS_PER_PAGE
+            )
         ]
     entries = [_parse_entry(line) for line in lines]
     return View("audit.html", {"settings": settings, "entries": entries, "onward_url": onward_url})

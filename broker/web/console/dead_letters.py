@@ -42,17 +42,19 @@ def show_topics(request: PageRequest) -> View:
         listing = RecordListing(request, name)
         # Subtracting offsets would give a wrong count, because transaction markers have offsets
         # too. The letters are therefore read.
-        waiting = _UnretriedLetters(request, listing)
-        found = listing.search(
-            waiting.ranges(), True, COUNTED_LETTERS_MAX + waiting.retried_count_max
+        unretried = _UnretriedLetters(request, listing)
+        search_result = listing.search(
+            unretried.ranges(), True, COUNTED_LETTERS_MAX + unretried.retried_count_max
         )
-        letters = [*filter(waiting.is_waiting, found.records)]
+        letters = [*filter(unretried.is_waiting, search_result.records)]
         latest = letters[0] if letters else None
         rows.append(
             {
                 "topic": name,
                 "waiting": len(letters),
-                "has_more": found.cursor is not None or listing.is_partial or listing.offline,
+                "has_more": search_result.cursor is not None
+                or listing.is_partial
+                or listing.offline,
                 "timestamp": None if latest is None else latest.timestamp,
                 "failure": None if latest is None else read_failure(latest.headers),
             }
@@ -63,28 +65,28 @@ def show_topics(request: PageRequest) -> View:
 def show_letters(request: PageRequest) -> View:
     name = request.path["topic"]
     listing = RecordListing(request, name)
-    waiting = _UnretriedLetters(request, listing)
+    unretried = _UnretriedLetters(request, listing)
     if "all" in request.query:
-        found, next_query = listing.page(listing.ranges())
+        search_result, next_query = listing.page(listing.ranges())
     else:
-        found, next_query = listing.page(waiting.ranges(), waiting.is_waiting)
+        search_result, next_query = listing.page(unretried.ranges(), unretried.is_waiting)
     letters = []
-    for record in found.records:
+    for record in search_result.records:
         failure = read_failure(record.headers)  # shown instead of the raw error headers
         row = listing.rows.row(replace(record, headers=failure.headers))
         texts = ((failure.exception or "").rpartition(".")[2], failure.message or "")
-        error = [listing.rows.line_of(text) for text in texts]
-        if not any(text.is_marked for text in error):
+        error_lines = [listing.rows.line_of(text) for text in texts]
+        if not any(text.is_marked for text in error_lines):
             row = replace(row, matching_headers=listing.rows.matching_headers(record))
-        letters.append((row, failure, error, waiting.is_waiting(record)))
+        letters.append((row, failure, error_lines, unretried.is_waiting(record)))
     group, conditions = retry_group(name), _filter_parameters(request)
     values = {
         "name": name,
         "source": source_topic(name),
         "listing": listing,
-        "found": found,
+        "found": search_result,
         "letters": letters,
-        "onward_url": request.link(**next_query) if found.cursor else None,
+        "onward_url": request.link(**next_query) if search_result.cursor else None,
         "retry_url": link(f"/dead-letters/{name}/retry", **conditions),
         "is_filtered": bool(conditions),
         "may_retry": request.user.may(Operation.WRITE, ResourceType.TRANSACTIONAL_ID, group)
@@ -102,21 +104,24 @@ def execute_retry(request: PageRequest) -> View:
 
 
 def _retry(request: PageRequest, *, execute: bool) -> View:
+    """Plan the retry that the query selects, carry it out if `execute`, and show the report."""
     name = request.user.topic(request.path["topic"]).name
-    chosen, conditions = _selected_offsets(request.query), _filter_parameters(request)
+    chosen_offsets, conditions = _selected_offsets(request.query), _filter_parameters(request)
     selection = Selection(
         name,
         letters_max=LETTERS_PER_RETRY_MAX,
         allowed_topics=request.query.get("allow", "").replace(",", " ").split(),
         skip_unsendable="skip" in request.query,
         include_old="old" in request.query,
-        offsets=chosen,
+        offsets=chosen_offsets,
         matches=_matcher(RecordListing(request, name)) if conditions else None,
     )
     report = Report()
     values: dict[str, Any] = {"name": name, "report": report, "is_executed": execute}
     places = [
-        f"{i}:{offset}" for i, offsets in (chosen or {}).items() for offset in sorted(offsets)
+        f"{i}:{offset}"
+        for i, offsets in (chosen_offsets or {}).items()
+        for offset in sorted(offsets)
     ]
     values |= {"places": places, "conditions": conditions}
     try:
@@ -145,18 +150,18 @@ def _selected_offsets(query: Mapping[str, str]) -> dict[int, set[int]] | None:
     """
     if "letters" not in query:
         return None
-    chosen: dict[int, set[int]] = {}
+    offsets_by_partition: dict[int, set[int]] = {}
     for place in (
         *filter(None, query["letters"].split(",")),
         *filter(_PARTITION_AND_OFFSET.fullmatch, query),
     ):
-        found = _PARTITION_AND_OFFSET.fullmatch(place.strip())
-        if found is None:
+        place_match = _PARTITION_AND_OFFSET.fullmatch(place.strip())
+        if place_match is None:
             raise Problem(422, f"'{place[:40]}' is no letter; write partition:offset, such as 0:17")
-        chosen.setdefault(int(found[1]), set()).add(int(found[2]))
-    if not chosen:
+        offsets_by_partition.setdefault(int(place_match[1]), set()).add(int(place_match[2]))
+    if not offsets_by_partition:
         raise Problem(422, "no letter is chosen; go back and tick the letters to retry")
-    return chosen
+    return offsets_by_partition
 
 
 class _UnretriedLetters:
@@ -170,8 +175,8 @@ class _UnretriedLetters:
         self._progress: dict[int, Progress] = {}
         name = listing.reader.topic
         if request.user.may_describe(ResourceType.GROUP, retry_group(name)):
-            found = read_progress(request.user.cluster, name)
-            self._progress = {index: progress for (_, index), progress in found.items()}
+            stored_progress = read_progress(request.user.cluster, name)
+            self._progress = {index: progress for (_, index), progress in stored_progress.items()}
 
     @property
     def retried_count_max(self) -> int:
@@ -179,10 +184,12 @@ class _UnretriedLetters:
 
         A search must read this many extra records. The result is at most `LETTERS_PER_RETRY_MAX`.
         """
+        # `ahead` has the ranges of offsets beyond `progress.offset` that are already retried.
         runs = (run for progress in self._progress.values() for run in progress.ahead)
         return min(sum(map(len, runs)), LETTERS_PER_RETRY_MAX)
 
     def ranges(self) -> dict[int, range]:
+        """Return the listing's offsets by partition, without the start that is wholly retried."""
         ranges = self._listing.ranges().items()
         return {
             i: starting_at(offsets, self._progress.get(i, Progress()).offset)

@@ -21,6 +21,7 @@ STUCK_SECONDS: Final = 12.0
 intervals of consumers.
 """
 STREAMS_STUCK_SECONDS: Final = 65.0
+"""Replaces `STUCK_SECONDS` for streams groups."""
 HISTORY_SECONDS: Final = 300.0
 TREND_SECONDS: Final = 60.0
 TRACKED_GROUPS_MAX: Final = 64
@@ -64,20 +65,29 @@ class LagTracker:
             samples, previously_waiting, waiting = history.samples, history.waiting, {}
             while samples and now_seconds - samples[0].taken_seconds > HISTORY_SECONDS:
                 samples.popleft()
-            is_due = not samples or now_seconds - samples[-1].taken_seconds >= 1
-            if is_due and lag is not None and not is_partial:
+            is_sample_due = not samples or now_seconds - samples[-1].taken_seconds >= 1
+            if is_sample_due and lag is not None and not is_partial:
+                # Only the sample's time and lag are used. Its rates and latencies stay empty.
                 samples.append(Sample(now_seconds, 0, 0, 0, 0, None, None, lag))
             for row in rows:
                 if row.lag and row.cause is None:
-                    known = previously_waiting.get(row.key)
-                    is_same = known is not None and known[0] == row.offset
-                    waiting[row.key] = known if known and is_same else (row.offset, now_seconds)
-            history.waiting, totals = waiting, [*samples]
+                    previous_wait = previously_waiting.get(row.key)
+                    is_offset_unchanged = (
+                        previous_wait is not None and previous_wait[0] == row.offset
+                    )
+                    waiting[row.key] = (
+                        previous_wait
+                        if previous_wait and is_offset_unchanged
+                        else (row.offset, now_seconds)
+                    )
+            history.waiting, lag_samples = waiting, [*samples]
         stuck_before_seconds = now_seconds - (
             STREAMS_STUCK_SECONDS if is_streams else STUCK_SECONDS
         )
         stuck = {key for key, (_, seconds) in waiting.items() if seconds <= stuck_before_seconds}
-        return [replace(row, cause="stuck") if row.key in stuck else row for row in rows], totals
+        return [
+            replace(row, cause="stuck") if row.key in stuck else row for row in rows
+        ], lag_samples
 
     def forget(self, key: Hashable) -> None:
         """Forget the samples after an offset reset, which would otherwise look like progress."""

@@ -73,7 +73,7 @@ def show_group(request: PageRequest) -> View:
     if view.is_share and user.may(Operation.DESCRIBE_CONFIGS, _GROUP_RESOURCE, group_id):
         in_flight = user.admin.records_in_flight(group_id, [row.key for row in page.rows])
     lag, is_partial = total_lag(rows)
-    dated = [row for row in rows if row.oldest_timestamp_ms is not None]
+    rows_with_timestamp = [row for row in rows if row.oldest_timestamp_ms is not None]
     causes = Counter(row.cause for row in rows)
     now_ms = round(time.time() * 1000)
     values = {
@@ -84,7 +84,9 @@ def show_group(request: PageRequest) -> View:
         "is_partial": is_partial,
         "trend": trend_text(samples, lacks_consumer="no consumer" in causes),
         "plot": plot("Lag", samples, {"records": "lag"}, "{:,.0f}".format),
-        "oldest": min(dated, key=lambda row: row.oldest_timestamp_ms or 0, default=None),
+        "oldest": min(
+            rows_with_timestamp, key=lambda row: row.oldest_timestamp_ms or 0, default=None
+        ),
         "age": lambda timestamp_ms: age_text(now_ms - timestamp_ms),
         "causes": [(name, causes[name], text) for name, text in CAUSES.items() if causes[name]],
         "in_flight": in_flight,

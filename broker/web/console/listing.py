@@ -68,8 +68,8 @@ class RecordListing:
         self.decoder = decoder_for(
             request.user, request.shared.schemas, topic, schema, value_format
         )
-        *simple, expression = (query.get(name, "") for name in FILTER_PARAMETERS)
-        self.filter = Filter(self.decoder, *simple, expressions=[expression])
+        *simple_conditions, expression = (query.get(name, "") for name in FILTER_PARAMETERS)
+        self.filter = Filter(self.decoder, *simple_conditions, expressions=[expression])
         self.columns = parse_columns(query.get("columns", ""))
         self.rows = RecordRowBuilder(self.filter, self.columns.values())
         self.is_oldest_first = bool(query.get("from", "").strip())
@@ -83,16 +83,18 @@ class RecordListing:
         """Return the offsets between `from` and `until` in each chosen partition that has
         a leader.
         """
-        partitions, chosen = self.reader.partitions, self._query.get("partition", "")
-        if not chosen.strip() and partitions_max and len(partitions) > partitions_max:
+        partitions, partitions_text = self.reader.partitions, self._query.get("partition", "")
+        if not partitions_text.strip() and partitions_max and len(partitions) > partitions_max:
             self.is_partial = True
             indexes = sorted({*range(partitions_max), *self.filter.key_partitions(len(partitions))})
         else:
-            indexes = parse_partitions(chosen, self.reader.topic, len(partitions), partitions_max)
+            indexes = parse_partitions(
+                partitions_text, self.reader.topic, len(partitions), partitions_max
+            )
         self.offline = [index for index in indexes if partitions[index].leader_id is None]
-        whole = self.reader.ranges([index for index in indexes if index not in self.offline])
+        log_ranges = self.reader.ranges([index for index in indexes if index not in self.offline])
         self._check_order()
-        return self._limit_ranges("from", "until", whole)
+        return self._limit_ranges("from", "until", log_ranges)
 
     def page(
         self,
@@ -103,14 +105,16 @@ class RecordListing:
 
         Returns the result, and the query parameters that lead to the next page.
         """
-        is_later = bool(self._query.get("after") or self._query.get("before"))
-        rest = self._limit_ranges("after", "before", ranges)
-        seconds = SEARCH_STEP_SECONDS if is_later else FIRST_SEARCH_STEP_SECONDS
-        found = self.search(rest, not self.is_oldest_first, RECORDS_PER_PAGE, seconds)
-        searched = sum(map(len, ranges.values())) - found.left
-        found = SearchResult([*filter(keeps, found.records)], found.cursor, searched, found.left)
-        return found, {
-            "after" if self.is_oldest_first else "before": cursor_text(found.cursor or {})
+        is_later_step = bool(self._query.get("after") or self._query.get("before"))
+        unsearched_ranges = self._limit_ranges("after", "before", ranges)
+        seconds = SEARCH_STEP_SECONDS if is_later_step else FIRST_SEARCH_STEP_SECONDS
+        result = self.search(unsearched_ranges, not self.is_oldest_first, RECORDS_PER_PAGE, seconds)
+        searched = sum(map(len, ranges.values())) - result.left
+        result = SearchResult(
+            [*filter(keeps, result.records)], result.cursor, searched, result.left
+        )
+        return result, {
+            "after" if self.is_oldest_first else "before": cursor_text(result.cursor or {})
         }
 
     def search(
@@ -136,6 +140,7 @@ class RecordListing:
         return record
 
     def _position(self, text: str) -> Position:
+        """Parse an offset, a time or a cursor. A time without a zone is in the query's `zone`."""
         position, name = self.reader.position(text), self._query.get("zone")
         if not (name and position.moment and position.moment.is_zone_assumed):
             return position
@@ -156,6 +161,7 @@ class RecordListing:
         first, end = map(self._position, texts)
         for start, stop in (
             (first.offset, end.offset),
+            # A shift is a relative offset, such as -100.
             (first.shift, end.shift),
             [
                 position.moment.timestamp_ms if position.moment else None

@@ -20,6 +20,7 @@ VISIBLE_CHARACTERS: Final = 56
 _LINE_MARKS_MAX: Final = 6
 _JSON_STRING: Final = r'"(?:[^"\\]++|\\.)*+"'
 _JSON_MEMBER: Final = re.compile(rf'(?:{_JSON_STRING}: )?({_JSON_STRING}|[^][{{}},"\s]+|[][{{}}])')
+"""Matches a JSON scalar or bracket (group 1), together with the field name before it, if any."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,17 +63,17 @@ def excerpt(
 
     If a mark ends after the first `visible` characters, text before the marks is left out.
     """
-    kept = [range(0)]
+    kept_ranges = [range(0)]
     if marks and marks[-1].stop > visible:
         for span in _context_ranges(text, marks[:_LINE_MARKS_MAX], visible // 5, shown.is_json):
-            if span.start <= kept[-1].stop + len(", "):
-                kept[-1] = range(kept[-1].start, max(kept[-1].stop, span.stop))
+            if span.start <= kept_ranges[-1].stop + len(", "):
+                kept_ranges[-1] = range(kept_ranges[-1].start, max(kept_ranges[-1].stop, span.stop))
             else:
-                kept.append(span)
-    kept[-1] = range(kept[-1].start, len(text))
+                kept_ranges.append(span)
+    kept_ranges[-1] = range(kept_ranges[-1].start, len(text))
     pieces: list[tuple[str, bool]] = []
     characters_left = EXCERPT_CHARACTERS_MAX
-    for span in kept:
+    for span in kept_ranges:
         pieces += [("…", False)] * (span.start > 0)
         pieces += split_at_marks(text, marks, span[:characters_left])
         if (characters_left := characters_left - len(span)) < 0:

@@ -25,7 +25,7 @@ LAGGING_GROUPS_MAX: Final = 10
 DEAD_LETTER_TOPICS_MAX: Final = 5
 _DEAD_LETTER_COUNTER: Final = DeadLetterCounter()
 
-# The lines of a plot, as SVG paths in a box of `PLOT_WIDTH` × `PLOT_HEIGHT`. Pure.
+# The lines of a plot, as SVG paths in a box of `PLOT_WIDTH` × `PLOT_HEIGHT`. This code does no I/O.
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +85,7 @@ def show(request: PageRequest) -> View:
     internal = [topic for topic in topics if topic.internal]
     totals = ((group_id, sum(topics.values())) for group_id, topics in lags.by_group.items())
     lagging = heapq.nlargest(LAGGING_GROUPS_MAX, totals, key=lambda total: total[1])
+    # A silent broker is unfenced but does not respond.
     is_silent = any(broker.state == "silent" for broker in health.brokers)
     lacks_coordinator = any(topic.offline for topic in internal)
     counts = _DEAD_LETTER_COUNTER.count(user, topics, can_read=not (is_silent or lacks_coordinator))

@@ -91,28 +91,32 @@ class PageRequest:
         sort_urls, sorted_by = {}, {}
         if sortable:
             names = {heading: heading.lstrip("#").lower().replace(" ", "-") for heading in sortable}
-            first = next(iter(names))
-            chosen = next(
-                (heading for heading in names if names[heading] == self.query.get("sort")), first
+            default_heading = next(iter(names))
+            sort_heading = next(
+                (heading for heading in names if names[heading] == self.query.get("sort")),
+                default_heading,
             )
             is_reversed = "reverse" in self.query
-            is_descending = chosen.startswith("#") != is_reversed
+            is_descending = sort_heading.startswith("#") != is_reversed
+            # The sort is stable, so the first column breaks ties.
             rows = _sort_none_last(
-                _sort_none_last(rows, sortable[first], False), sortable[chosen], is_descending
+                _sort_none_last(rows, sortable[default_heading], False),
+                sortable[sort_heading],
+                is_descending,
             )
-            sorted_by[chosen] = "descending" if is_descending else "ascending"
+            sorted_by[sort_heading] = "descending" if is_descending else "ascending"
             for heading, name in names.items():
-                reverse = "on" if heading == chosen and not is_reversed else None
+                reverse = "on" if heading == sort_heading and not is_reversed else None
                 sort_urls[heading] = self.link(sort=name, reverse=reverse, page=None)
-        last = max(1, -(-len(rows) // size))
-        page = min(max(parse_number(self.query.get("page", ""), "the page") or 1, 1), last)
+        last_page = max(1, -(-len(rows) // size))
+        page = min(max(parse_number(self.query.get("page", ""), "the page") or 1, 1), last_page)
         start = (page - 1) * size
         return TablePage(
             rows[start : start + size],
             start + 1,
             len(rows),
             self.link(page=page - 1) if page > 1 else None,
-            self.link(page=page + 1) if page < last else None,
+            self.link(page=page + 1) if page < last_page else None,
             sort_urls,
             sorted_by,
         )
@@ -121,10 +125,10 @@ class PageRequest:
 def _sort_none_last(
     rows: Sequence[T], value_of: Callable[[T], Any], is_descending: bool
 ) -> list[T]:
-    known = sorted(
+    rows_with_value = sorted(
         (row for row in rows if value_of(row) is not None), key=value_of, reverse=is_descending
     )
-    return known + [row for row in rows if value_of(row) is None]
+    return rows_with_value + [row for row in rows if value_of(row) is None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,8 +176,8 @@ def set_base_path(base_path: str) -> None:
 
 def link(path: str, /, **query: object) -> str:
     """Return the URL of a page. Empty values are left out of the query."""
-    given = {name: value for name, value in query.items() if value not in (None, "")}
-    return _console_url_prefix + path + ("?" + urlencode(given) if given else "")
+    nonempty_query = {name: value for name, value in query.items() if value not in (None, "")}
+    return _console_url_prefix + path + ("?" + urlencode(nonempty_query) if nonempty_query else "")
 
 
 def parse_number(text: str, what: str) -> int | None:

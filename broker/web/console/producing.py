@@ -43,6 +43,8 @@ _INVALID_IN_TEXT_INPUT: Final = re.compile("[\0-\x1f\x7f]")
 
 @dataclass(frozen=True, slots=True)
 class _OriginalRecord:
+    """The record that the user copies, with the form values and header lines that show it."""
+
     record: ConsumerRecord
     partition: int | None
     form: dict[str, str]
@@ -91,6 +93,11 @@ def _default_form_values(request: PageRequest, topic: str) -> dict[str, str]:
 
 
 def produce(request: PageRequest) -> Redirect:
+    """Produce the form's record.
+
+    The field `kind` selects how the value is sent: text, json, hex, schema, null for a tombstone,
+    or same for the original's bytes.
+    """
     name = request.user.topic(request.path["topic"]).name
     form = {field: _normalize_newlines(text) for field, text in request.form.items()}
     original = _load_original(request)
@@ -149,10 +156,11 @@ def produce(request: PageRequest) -> Redirect:
 
 
 def _load_original(request: PageRequest) -> _OriginalRecord | None:
-    if not (place := request.query.get("copy")):
+    """Read the record that the query's `copy` names. Returns None if the query has no `copy`."""
+    if not (partition_and_offset := request.query.get("copy")):
         return None
     listing = RecordListing(request, request.query.get("letter") or request.path["topic"])
-    index, _, offset = place.partition(":")
+    index, _, offset = partition_and_offset.partition(":")
     record = listing.record(index, offset)
     partition: int | None = record.partition
     if request.query.get("letter"):
@@ -161,21 +169,22 @@ def _load_original(request: PageRequest) -> _OriginalRecord | None:
             raise Problem(422, "the letter lacks a part of its record; edit the original record")
         record, partition = replace(record, headers=failure.headers), failure.partition
     data = record.value or b""
-    shown = listing.decoder.value(record, "auto")
-    is_json_value = shown.kind == "JSON"
+    decoded_value = listing.decoder.value(record, "auto")
+    is_json_value = decoded_value.kind == "JSON"
+    # `unframe` separates the schema registry's prefix from the payload.
     framed = unframe(data) if is_json_value else None
     prefix = data.removesuffix(framed.payload) if framed else b""
     value, kind = _to_form_text(data[len(prefix) :], _INVALID_IN_TEXTAREA)
     schema = {}
-    if (used := shown.version) and not is_json_value:
-        text, is_cut = shown.indented(EDITED_BYTES_MAX)
+    if (schema_version := decoded_value.version) and not is_json_value:
+        text, is_cut = decoded_value.indented(EDITED_BYTES_MAX)
         if (
             not is_cut
             and not _INVALID_IN_TEXTAREA.search(text)
-            and _json_encodes_to_same_value(request, used, text, record)
+            and _json_encodes_to_same_value(request, schema_version, text, record)
         ):
             value, kind = text, "schema"
-            schema = {"subject": used.subject, "version": str(used.version)}
+            schema = {"subject": schema_version.subject, "version": str(schema_version.version)}
     if record.value is None:
         kind = "null"
     elif (
@@ -199,20 +208,22 @@ def _load_original(request: PageRequest) -> _OriginalRecord | None:
 
 
 def _json_encodes_to_same_value(
-    request: PageRequest, used: Version, text: str, record: ConsumerRecord
+    request: PageRequest, schema_version: Version, text: str, record: ConsumerRecord
 ) -> bool:
     """Return whether the JSON text encodes to the record's value.
 
     The JSON can lose information, such as a message's type.
     """
-    if not request.user.may(Operation.READ, ResourceType.SUBJECT, used.subject):
+    if not request.user.may(Operation.READ, ResourceType.SUBJECT, schema_version.subject):
         return False
     try:
-        encoder = encoder_for(request.user, request.shared.schemas, used.subject, used.version)
+        encoder = encoder_for(
+            request.user, request.shared.schemas, schema_version.subject, schema_version.version
+        )
         encoded = unframe(encode(encoder, text.encode(), "the value") or b"")
     except Problem:
         return False
-    if encoder.id != used.id:  # the subject has become an alias
+    if encoder.id != schema_version.id:  # the subject has become an alias
         return False
     stored = unframe(record.value or b"", record.headers)
     return encoded is not None and stored is not None and encoded.payload == stored.payload
@@ -228,15 +239,16 @@ def _to_form_text(data: bytes, refused: re.Pattern[str]) -> tuple[str, str]:
 
 
 def _parse_headers(text: str, original: _OriginalRecord | None) -> tuple[Header, ...]:
-    kept: dict[str, list[Header]] = {}
+    """Parse lines of `name: value`. An unedited line gets the bytes of the original header."""
+    original_headers_by_line: dict[str, list[Header]] = {}
     if original:
         for line, header in zip(original.header_lines, original.record.headers, strict=True):
-            kept.setdefault(line, []).append(header)
+            original_headers_by_line.setdefault(line, []).append(header)
     headers: list[Header] = []
     new_count = 0
     for line in filter(None, map(str.strip, text.split("\n"))):
-        if kept.get(line):
-            headers.append(kept[line].pop(0))
+        if original_headers_by_line.get(line):
+            headers.append(original_headers_by_line[line].pop(0))
             continue
         name, colon, value = line.partition(":")
         new_count += 1

@@ -27,19 +27,19 @@ def show_records(request: PageRequest) -> View:
     try:
         listing = RecordListing(request, topic.name)
         ranges = listing.ranges()
-        found, next_query = listing.page(ranges)
+        search_result, next_query = listing.page(ranges)
     except EXPECTED_ERRORS as error:  # the form stays, so that the user can correct it
         return View("records.html", {**values, "problem": problem_of(error)})
     is_live = "live" in request.query and not any(
         request.query.get(name) for name in ("from", "until", "before")
     )
-    rows = [listing.rows.row(record) for record in found.records]
+    rows = [listing.rows.row(record) for record in search_result.records]
     values |= {
         "listing": listing,
-        "found": found,
+        "found": search_result,
         "rows": rows,
         "column_urls": _column_urls(request, [*listing.columns], rows),
-        "onward_url": request.link(**next_query) if found.cursor else None,
+        "onward_url": request.link(**next_query) if search_result.cursor else None,
         "export_urls": exporting.export_urls(request, topic.name),
         "follow_url": _follow_url(request, {i: r.stop for i, r in ranges.items()})
         if is_live
@@ -52,14 +52,16 @@ def show_new_records(request: PageRequest) -> View:
     """Show the records that have arrived since the script of a live page last asked."""
     listing = RecordListing(request, request.path["topic"])
     ranges = listing.ranges()
-    seen = dict(listing.reader.position(request.query.get("after") or "0:0").cursor or {})
-    new = {i: range(max(seen.get(i, 0), r.start), r.stop) for i, r in ranges.items()}
-    found = listing.search(new, True, RECORDS_PER_LIVE_UPDATE)
-    seen |= {index: max(offsets.stop, seen.get(index, 0)) for index, offsets in ranges.items()}
+    next_offsets = dict(listing.reader.position(request.query.get("after") or "0:0").cursor or {})
+    new_ranges = {i: range(max(next_offsets.get(i, 0), r.start), r.stop) for i, r in ranges.items()}
+    search_result = listing.search(new_ranges, True, RECORDS_PER_LIVE_UPDATE)
+    next_offsets |= {
+        index: max(offsets.stop, next_offsets.get(index, 0)) for index, offsets in ranges.items()
+    }
     values = {
-        "rows": [listing.rows.row(record) for record in found.records],
-        "skipped": found.left,
-        "follow_url": _follow_url(request, seen),
+        "rows": [listing.rows.row(record) for record in search_result.records],
+        "skipped": search_result.left,
+        "follow_url": _follow_url(request, next_offsets),
     }
     return View("new_records.html", values)
 
@@ -80,9 +82,11 @@ def download(request: PageRequest) -> Download:
     name = f"{record.topic}-{record.partition}-{record.offset}"
     if "decoded" not in request.query:
         return Download(record.value or b"", f"{name}.bin")
-    shown = listing.decoder.value(record)
-    text, is_cut = shown.indented(BATCH_BYTES_MAX) if shown.is_json else ("", True)
-    return Download((shown.text if is_cut else text).encode(errors="replace"), f"{name}.txt")
+    decoded_value = listing.decoder.value(record)
+    text, is_cut = decoded_value.indented(BATCH_BYTES_MAX) if decoded_value.is_json else ("", True)
+    return Download(
+        (decoded_value.text if is_cut else text).encode(errors="replace"), f"{name}.txt"
+    )
 
 
 def _record(request: PageRequest, listing: RecordListing) -> ConsumerRecord:
@@ -91,10 +95,14 @@ def _record(request: PageRequest, listing: RecordListing) -> ConsumerRecord:
 
 def _column_urls(request: PageRequest, chosen: list[str], rows: list[RecordRow]) -> dict[str, str]:
     """Return the URL that adds or removes each column, by the column's path."""
-    offered = suggest_columns(row.value.shown for row in rows) if len(chosen) < COLUMNS_MAX else []
-    lists = {path: [*chosen, path] for path in offered}
-    lists |= {path: [other for other in chosen if other != path] for path in chosen}
-    return {path: request.link(columns=", ".join(paths)) for path, paths in lists.items()}
+    suggested_paths = (
+        suggest_columns(row.value.shown for row in rows) if len(chosen) < COLUMNS_MAX else []
+    )
+    columns_after_click = {path: [*chosen, path] for path in suggested_paths}
+    columns_after_click |= {path: [other for other in chosen if other != path] for path in chosen}
+    return {
+        path: request.link(columns=", ".join(paths)) for path, paths in columns_after_click.items()
+    }
 
 
 def _follow_url(request: PageRequest, seen: dict[int, int]) -> str:

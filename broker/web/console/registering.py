@@ -47,6 +47,7 @@ def show(request: PageRequest) -> View:
 
 
 def check(request: PageRequest) -> View:
+    """Show whether the form's schema is registered already, or else whether it is compatible."""
     subject, body = _checked_subject(request, Operation.READ), _registry_request_body(request)
     try:
         return _view(known=_post_to_registry(request, "/subjects/{}", subject, body))
@@ -69,15 +70,17 @@ def check(request: PageRequest) -> View:
 def register(request: PageRequest) -> View | Redirect:
     subject = _checked_subject(request, Operation.WRITE)
     with request.shared.schemas.state() as state:
-        earlier = {version.version for version in state.versions(subject)}
-    stored = _post_to_registry(
+        earlier_versions = {version.version for version in state.versions(subject)}
+    registered = _post_to_registry(
         request, "/subjects/{}/versions", subject, _registry_request_body(request)
     )
-    if stored["version"] in earlier:
-        return _view(known=stored)
+    if registered["version"] in earlier_versions:
+        return _view(known=registered)
     if not request.user.may(Operation.READ, ResourceType.SUBJECT, subject):
         return Redirect(link("/schemas", q=subject, done="registered"))
-    return Redirect(link("/schema", subject=subject, version=stored["version"], done="registered"))
+    return Redirect(
+        link("/schema", subject=subject, version=registered["version"], done="registered")
+    )
 
 
 def _view(**values: Any) -> View:
@@ -105,11 +108,15 @@ def _checked_subject(request: PageRequest, operation: Operation) -> str:
 def _registry_request_body(request: PageRequest) -> dict[str, Any]:
     references = []
     for line in filter(None, map(str.strip, request.form.get("references", "").splitlines())):
-        if (found := _REFERENCE_LINE_PATTERN.fullmatch(line)) is None:
+        if (line_match := _REFERENCE_LINE_PATTERN.fullmatch(line)) is None:
             raise Problem(
                 422, f"'{line[:100]}' is no reference; write NAME=SUBJECT or NAME=SUBJECT:VERSION"
             )
-        name, subject, version = found[1].strip(), found[2].strip(), int(found[3] or -1)
+        name, subject, version = (
+            line_match[1].strip(),
+            line_match[2].strip(),
+            int(line_match[3] or -1),
+        )
         references.append({"name": name, "subject": subject, "version": version})
     text = request.form.get("schema", "").replace("\r\n", "\n")  # as a browser sends line breaks
     return {"schema": text, "schemaType": request.form.get("kind", ""), "references": references}

@@ -67,6 +67,7 @@ class Renderer:
 
 
 def _make_displayable(value: object) -> object:
+    """Show None as a dash, shorten a long text, and escape its control characters."""
     if not isinstance(value, str) or isinstance(value, Markup):
         return _UNKNOWN if value is None else value
     if len(value) > CELL_CHARACTERS_MAX:

@@ -3,6 +3,8 @@
 A record is shown as one *line* in a table, with a cell for each JSON path that the user has chosen
 as a column, and in a longer form with its key, value and headers. A *mark* is a range of characters
 that matches the user's search, and is highlighted.
+
+A `Shown` is a decoded key, value or header. A `Part` pairs it with its role in the record.
 """
 
 from __future__ import annotations
@@ -54,12 +56,15 @@ class RecordRow:
 
 
 class RecordRowBuilder:
+    """Builds rows. `wanted` is the user's search, and each of `columns` is a parsed JSON path."""
+
     def __init__(self, wanted: Filter, columns: Iterable[tuple[Step, ...]]) -> None:
         self._filter = wanted
         self._decoder = wanted.decoder
         self._columns = [*columns]
 
     def row(self, record: ConsumerRecord, *, whole: bool = False) -> RecordRow:
+        """Build the row of a record. With `whole`, the larger limits of the full view apply."""
         key = Part("key", self._decoder.key(record))
         value = Part("value", self._decoder.value(record))
         forms = [self._text_with_matches(form) for form in _value_variants(value)]
@@ -134,13 +139,20 @@ def _value_variants(value: Part) -> Iterator[Part]:
 def _column_values(
     shown: Shown, forms: Sequence[tuple[str, list[range]]], steps: tuple[Step, ...]
 ) -> list[HighlightedText]:
+    """Return the excerpts of the fields at the JSON path `steps`, from the first form that has any.
+
+    Each of `forms` is a text of the value, with its marks.
+    """
     for text, marks in forms:
-        if places := [*islice(locate(text, steps), CELL_VALUES_MAX + 1)]:
-            found = [
-                _field_excerpt(shown, text, marks, place) for place in places[:CELL_VALUES_MAX]
+        if field_ranges := [*islice(locate(text, steps), CELL_VALUES_MAX + 1)]:
+            excerpts = [
+                _field_excerpt(shown, text, marks, place)
+                for place in field_ranges[:CELL_VALUES_MAX]
             ]
-            found[-1] = replace(found[-1], is_cut=found[-1].is_cut or len(places) > len(found))
-            return found
+            excerpts[-1] = replace(
+                excerpts[-1], is_cut=excerpts[-1].is_cut or len(field_ranges) > len(excerpts)
+            )
+            return excerpts
     return []
 
 

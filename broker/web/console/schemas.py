@@ -72,36 +72,37 @@ def show_version(request: PageRequest) -> View | Download:
         aliases = _aliases(state)
         if subject in aliases and state.version(subject, version_number or -1) is None:
             return View("alias.html", {"subject": subject, "target": aliases[subject]})
-    shown = find_version(user, schemas, subject, version_number)
-    text = readable(shown.content.kind, shown.content.text)
+    shown_version = find_version(user, schemas, subject, version_number)
+    text = readable(shown_version.content.kind, shown_version.content.text)
     if "download" in query:
-        name = f"schema-{shown.id}.{_FILE_SUFFIX_BY_SCHEMA_TYPE.get(shown.content.kind, 'txt')}"
+        suffix = _FILE_SUFFIX_BY_SCHEMA_TYPE.get(shown_version.content.kind, "txt")
+        name = f"schema-{shown_version.id}.{suffix}"
         return Download(text.encode(errors="backslashreplace") + b"\n", name)
     with schemas.state() as state:
         versions = state.versions(subject, deleted=True)[::-1]
-        referrers = state.referrers(subject, shown.version)
+        referrers = state.referrers(subject, shown_version.version)
         level = config_of(state, subject)["compatibilityLevel"]
-    other_names = sorted(name for name, target in aliases.items() if target == subject)
-    related = [*other_names, *(referrer.subject for referrer in referrers)]
+    alias_names = sorted(name for name, target in aliases.items() if target == subject)
+    related = [*alias_names, *(referrer.subject for referrer in referrers)]
     visible_subjects = {*user.permitted(Operation.DESCRIBE, ResourceType.SUBJECT, related)}
     compared = None
     lines = [DiffLine("same", line) for line in text.split("\n")]
-    if (other := parse_number(query.get("compare", ""), "the version")) is not None:
-        pair = (find_version(user, schemas, subject, other), shown)
+    if (other_number := parse_number(query.get("compare", ""), "the version")) is not None:
+        pair = (find_version(user, schemas, subject, other_number), shown_version)
         compared = sorted(pair, key=lambda version: version.version)
         lines = diff_lines(*map(_comparable_lines, compared))
     values = {
-        "shown": shown,
+        "shown": shown_version,
         "kinds": KIND_NAMES,
         "level": level,
         "target": aliases.get(subject),
-        "aliases": [name for name in other_names if name in visible_subjects][:REFERRERS_MAX],
+        "aliases": [name for name in alias_names if name in visible_subjects][:REFERRERS_MAX],
         "page": request.paginate(versions, size=20),
         "earlier": {a.version: b.version for a, b in pairwise(versions)},
         "referrers": [referrer for referrer in referrers if referrer.subject in visible_subjects][
             :REFERRERS_MAX
         ],
-        "extras": _metadata_and_rules(shown),
+        "extras": _metadata_and_rules(shown_version),
         "compared": compared,
         "lines": lines[:LINES_MAX],
         "is_cut": len(lines) > LINES_MAX,

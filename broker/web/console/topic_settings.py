@@ -19,6 +19,7 @@ CREATION_FORM_SETTINGS: Final = (
 )
 """The settings that have their own fields in the form for a new topic."""
 _RETENTION_EXAMPLES: Final = {"retention.ms": ("d", "ms"), "retention.bytes": ("GB", "B")}
+"""For each retention setting: (the unit that a user probably means, the setting's own unit)."""
 
 
 def parse_new_topic_settings(form: Mapping[str, str]) -> dict[str, str]:
@@ -95,19 +96,22 @@ def _check_no_records_removed(request: PageRequest, name: str, text: str | None)
     if entry is None or entry.value is None:
         return
     if text is not None:
-        new = setting_value(name, text)
+        new_value = setting_value(name, text)
     else:
         inherited = (value for _, value, source in entry.synonyms if source != "topic")
-        new = next(inherited, None) or entry.value
+        new_value = next(inherited, None) or entry.value
     if name == "cleanup.policy":
-        removes = any(word in new and word not in entry.value for word in ("compact", "delete"))
+        removes_records = any(
+            word in new_value and word not in entry.value for word in ("compact", "delete")
+        )
     else:
-        removes = int(new) >= 0 and not 0 <= int(entry.value) <= int(new)
-    if removes:
+        # A negative retention is unlimited. Records can be lost if the new limit is lower.
+        removes_records = int(new_value) >= 0 and not 0 <= int(entry.value) <= int(new_value)
+    if removes_records:
         raise Problem(
             409,
             f"a change of {name} from {setting_text(name, entry.value)} to "
-            f"{setting_text(name, new)} can remove records for good; confirm it, or cancel",
+            f"{setting_text(name, new_value)} can remove records for good; confirm it, or cancel",
         )
 
 

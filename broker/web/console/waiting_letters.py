@@ -73,9 +73,9 @@ class DeadLetterCounter:
         if not rows:
             return []
         key = user.principal, user.groups
-        known = self._by_user.get(key, {})
+        earlier_counts = self._by_user.get(key, {})
         names = user.permitted(Operation.READ, ResourceType.TOPIC, [*rows])
-        counts = {name: known.get(name) or DeadLetterCount(name) for name in names}
+        counts = {name: earlier_counts.get(name) or DeadLetterCount(name) for name in names}
         if can_read:
             _update_counts(counts, user, [rows[name] for name in names if not rows[name].offline])
         with self._lock:
@@ -89,28 +89,29 @@ class DeadLetterCounter:
 def _update_counts(
     counts: dict[str, DeadLetterCount], user: UserRequest, topics: list[TopicRow]
 ) -> None:
-    sizes = user.logs(
+    """Recount the topics that are due, oldest count first, until the request's time is used up."""
+    offset_counts = user.logs(
         {topic.name: range(topic.partitions) for topic in topics}, details=False
     ).records
     began_at = time.monotonic()
-    due = []
-    for name, offsets in sizes.items():
-        known = counts[name]
+    topics_to_count = []
+    for name, offsets in offset_counts.items():
+        earlier_count = counts[name]
         if not offsets:
             counts[name] = DeadLetterCount(name, offsets=0)
-        elif offsets != known.offsets and not known.letters:
+        elif offsets != earlier_count.offsets and not earlier_count.letters:
             counts[name] = DeadLetterCount(name)
-            due.append(name)
-        elif known.letters or began_at > known.counted_at + RECOUNT_SECONDS:
-            due.append(name)
-    for name in sorted(due, key=lambda name: counts[name].counted_at):
+            topics_to_count.append(name)
+        elif earlier_count.letters or began_at > earlier_count.counted_at + RECOUNT_SECONDS:
+            topics_to_count.append(name)
+    for name in sorted(topics_to_count, key=lambda name: counts[name].counted_at):
         sees_retries = user.may_describe(ResourceType.GROUP, retry_group(name))
         try:
             letters, has_more = _count_letters(user, name, sees_retries=sees_retries)
         except EXPECTED_ERRORS:
             letters, has_more = 0, True
         counts[name] = DeadLetterCount(
-            name, letters, has_more, sees_retries, sizes[name], time.monotonic()
+            name, letters, has_more, sees_retries, offset_counts[name], time.monotonic()
         )
         if time.monotonic() > began_at + COUNT_SECONDS_PER_REQUEST:
             break
@@ -135,6 +136,10 @@ def _count_letters(user: UserRequest, topic: str, *, sees_retries: bool) -> tupl
 
 
 def _unretried_ranges(offsets: range, progress: Progress) -> Iterator[range]:
+    """Yield the parts of `offsets` that are not retried.
+
+    Everything below `progress.offset` and in the ranges `progress.ahead` is retried.
+    """
     start = max(offsets.start, progress.offset)
     for done in (*progress.ahead, range(offsets.stop, offsets.stop)):
         if part := range(start, min(done.start, offsets.stop)):

@@ -75,6 +75,7 @@ class Reader(TopicLog):
         self._fetcher = self._new_fetcher()
 
     def position(self, text: str, zone: tzinfo | None = None) -> Position:
+        """Parse a position that a user has typed, such as an offset, a time or `earliest`."""
         now_ms = time.time_ns() // 1_000_000
         return parse_position(text, now_ms=now_ms, zone=zone, partitions=len(self.partitions))
 
@@ -138,6 +139,7 @@ class Reader(TopicLog):
             self.left = scan.left
             self.assign(scan.cursor)
             wait_ms = deadline_ms - self._fetch_cluster.now_ms()
+            # `read_records` only waits for a new record here. The next round searches that record.
             if records or scan.left or wait_ms <= 0 or not self.read_records(1, {}, wait_ms):
                 return records
             self.assign(scan.cursor)
