@@ -68,8 +68,10 @@ class Admission:
         These breakers pause nothing. They only let the test warn that production would pause.
         """
         retry = listener.retry
+        # The sum of all retry delays. `Endless` marks delays that repeat for ever.
         self._retry_seconds = math.inf if isinstance(retry, Endless) else sum(retry)
         self._metrics = [observer for observer in observers if isinstance(observer, Metrics)]
+        # The earliest time at which the rate limit allows the next call.
         self._next_start_at = -math.inf
         self._is_outage_reset_requested = False
         self._reported_outages: list[int] = []
@@ -92,6 +94,7 @@ class Admission:
         self._update_metrics()
 
     def problem(self) -> str | None:
+        """Describe the reported outages. Returns None if there are none, or during a pause."""
         return (
             None
             if self.is_paused
@@ -99,6 +102,7 @@ class Admission:
         )
 
     def halt(self) -> None:
+        """Allow no further call, because the app is stopping."""
         self.is_halted = True
         self.interrupt()
 
@@ -154,12 +158,15 @@ class Admission:
         `blocks_others` is whether later records with the same key wait for this record.
         """
         options, breaker = self._listener.handlers[handler], self.breakers[handler]
+        # A final error, such as `Reject`, is never retried.
         if is_final(options, error):
             return None
         cause = cause_of(error, options.outage_on) if options.pause_on_outage else Cause.RECORD
         if cause is not Cause.RECORD:
             self._last_errors[handler] = f"{type(error).__name__}: {reason(error)}"
             is_outage = cause is Cause.OUTAGE
+            # The breaker returns False if an outage excuses the failure, so that it uses no
+            # attempt.
             if not breaker.on_failure(history, key, started_at, now, is_outage_error=is_outage):
                 if not self.is_overdue(handler, history, now, blocks_others=blocks_others):
                     return math.inf
@@ -185,8 +192,8 @@ class Admission:
         retry delays has passed.
         """
         breaker = self.breakers[handler]
-        since = breaker.expendable_since(history, blocks_others=blocks_others)
-        return breaker.is_open and now >= since + self._retry_seconds
+        expendable_since = breaker.expendable_since(history, blocks_others=blocks_others)
+        return breaker.is_open and now >= expendable_since + self._retry_seconds
 
     def end_outages(self, now: float, unused_seconds: float = -math.inf) -> None:
         """End all outages, or only those in which a probe has been allowed for over
@@ -203,8 +210,9 @@ class Admission:
         """
         if self._is_outage_reset_requested:
             self._is_outage_reset_requested = False
+            # Reporting a success for every handler closes all breakers.
             self.on_end(range(len(self.breakers)), now, now)
-        before, self._reported_outages = (
+        previous_outages, self._reported_outages = (
             self._reported_outages,
             [
                 handler
@@ -212,9 +220,10 @@ class Admission:
                 if breaker.is_open and now >= breaker.opened_at + _REPORT_OUTAGE_AFTER_SECONDS
             ],
         )
-        for handler in {*before} ^ {*self._reported_outages}:
+        # These are the handlers whose reported outage has just begun or ended.
+        for handler in {*previous_outages} ^ {*self._reported_outages}:
             self._update_metrics()
-            if handler in before:
+            if handler in previous_outages:
                 logger.info("%s continues after an outage", self._listener.handlers[handler].name)
             else:
                 logger.error("listener %s: %s", self._listener.name, self._describe_outage(handler))
@@ -222,6 +231,7 @@ class Admission:
     def _warn_of_pause(
         self, handler: int, key: Hashable, error: BaseException, started_at: float, now: float
     ) -> None:
+        """In a test, notify the observers if this failure would begin an outage in production."""
         options, test_breaker = self._listener.handlers[handler], self._test_breakers[handler]
         if (cause := cause_of(error, options.outage_on)) is not Cause.RECORD:
             test_breaker.on_failure(

@@ -88,9 +88,12 @@ class App(Router, Template):
         self._background_runners: dict[str, Callable[[Services], Runner]] = {}
         self._pauses = Pauses()
         self._reset()
+        # Have `_follow_redirect` called when a test's redirect begins or ends.
         redirects.watch(self)
 
     def _reset(self) -> None:
+        # The user's lifespan context, while it is entered.
+        """Set the state of an app that is not running."""
         self._resources: AsyncExitStack | None = None
         self._admissions: dict[Listener, Admission] = {}
         self._runners: Runners | None = None
@@ -126,6 +129,8 @@ class App(Router, Template):
 
         The caller must call `stop` even after a failure, since some listeners may be running.
         """
+        # `_linked` returns the connection settings and the shared producer, creating them if
+        # needed.
         connection, sender = self._linked()
         self.tracer = self.tracer or configured_tracer(self.name)
         runners = self._runners = Runners()
@@ -137,6 +142,7 @@ class App(Router, Template):
         if (redirect := self._destination.redirect) is not None:
             offsets = await asyncio.to_thread(redirect.start_offsets)
             services = replace(services, start_offsets=StartOffsets(offsets))
+        # Each listener gets an `Admission`, which blocks its calls during a pause or an outage.
         self._admissions = self._pauses.admit(self.listeners, self.observers)
         factories = [
             (
@@ -146,16 +152,20 @@ class App(Router, Template):
             for listener, admission in self._admissions.items()
         ]
         with runners.marking_handler_tasks():
-            runners.listeners = [(name, make()) for name, make in factories]
+            runners.listeners = [(name, create_runner()) for name, create_runner in factories]
             runners.others = [
-                (name, make(services)) for name, make in self._background_runners.items()
+                (name, create_runner(services))
+                for name, create_runner in self._background_runners.items()
             ]
-        if (outage := await self._check_cluster(connection, timeout)) is None:
+        if (unreachable_reason := await self._check_cluster(connection, timeout)) is None:
+            # Fail early if the handlers need a schema registry that the cluster lacks.
             await asyncio.to_thread(self._registry.check_offered)
         else:
-            checking = asyncio.Lock()
+            # No broker responds, so each listener keeps trying to start in the background.
+            check_lock = asyncio.Lock()
             runners.listeners = [
-                (name, LateRunner(make, services, checking, outage)) for name, make in factories
+                (name, LateRunner(create_runner, services, check_lock, unreachable_reason))
+                for name, create_runner in factories
             ]
         if self._lifespan is not None and self._resources is None and not runners.is_stopping:
             resources = AsyncExitStack()
@@ -196,6 +206,7 @@ class App(Router, Template):
             self._stop_from_handler(runners, timeout)
             await asyncio.sleep(_HANDLER_WAIT_AFTER_STOP_SECONDS)
             return False
+        # Only the task that started the app may exit the lifespan context.
         is_owner = not self._hosts or self._hosts[0].task is asyncio.current_task()
         try:
             if runners is None:
@@ -219,6 +230,8 @@ class App(Router, Template):
             self._hosts[-1].on_stopping(timeout)
 
     def _stop_from_handler(self, runners: Runners, timeout: float) -> None:
+        """Begin the stop without waiting. If there is no host, a new task completes the stop."""
+
         async def release() -> None:
             if self._runners is runners:
                 await self.stop(timeout)
@@ -242,7 +255,10 @@ class App(Router, Template):
             runners.spawn(report)
 
     async def _release(self, is_owner: bool) -> None:
-        """Close the connections after a stop. If `is_owner` is set, also exit the lifespan."""
+        """Close the connections after a stop. If `is_owner` is set, also exit the lifespan.
+
+        `_unlink` closes the app's producers.
+        """
         try:
             await close_connections()
             if is_owner:
@@ -261,6 +277,7 @@ class App(Router, Template):
         self._hosts.append(host)
 
     async def _leave(self, host: Host) -> bool:
+        """Remove a host, stop the app, and return whether the stop was clean."""
         host.on_left()
         if host in self._hosts:
             self._hosts.remove(host)
@@ -268,6 +285,8 @@ class App(Router, Template):
 
     def _follow_redirect(self) -> None:
         """Switch clusters after a test's redirect has begun or ended, if the app can switch."""
+        # `link` is the pair of connection settings and producer, or None if the app is not
+        # connected.
         runners, link, redirect = self._runners, self._link, redirects.current()
         if self._destination.is_explicit:
             self._destination.followed_redirect = redirect
@@ -462,6 +481,7 @@ class App(Router, Template):
         self._reset()
 
     def _check_stopped(self, action: str) -> None:
+        """Raise OttlaError if the app is running. `action` completes the error's text."""
         if self._loop() is not None:
             raise OttlaError(f"the app {self.name!r} runs already; stop it before you {action}")
 

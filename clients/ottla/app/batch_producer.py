@@ -98,7 +98,9 @@ class BatchProducer:
         finally:
             self._flush()
         if self._failures:
-            failed = {
+            # Identify the failed records by topic and key, or by topic and value if they have no
+            # key.
+            failed_identities = {
                 (message.topic(), message.key() or message.value() or b"")
                 for _, message in self._failures
             }
@@ -108,7 +110,7 @@ class BatchProducer:
                 [
                     output
                     for output in outputs
-                    if (output[1], output[3] or output[2] or b"") in failed
+                    if (output[1], output[3] or output[2] or b"") in failed_identities
                 ]
                 or outputs,
             )
@@ -163,6 +165,7 @@ class BatchProducer:
         del self._producer  # disconnects here, and not in a thread that collects garbage
 
     def _enqueue(self, outputs: Sequence[Output]) -> None:
+        """Pass the outputs to librdkafka, and flush whenever its queue is full."""
         queued = self._enqueue_plain(outputs) if isinstance(outputs, Outputs) else 0
         if queued == len(outputs):
             return
@@ -200,6 +203,7 @@ class BatchProducer:
             for value, key in zip(values, outputs.keys, strict=True):
                 produce(topic, value, key)
         except (BufferError, KafkaException):
+            # Subtract the values that were not reached, and the one that failed.
             return len(outputs) - length_hint(values) - 1
         return len(outputs)
 
@@ -233,6 +237,7 @@ class BatchProducer:
             self._check_not_abandoned()
 
     def _retry_step(self, step: Callable[[float], None], seconds_max: float = 60.0) -> None:
+        """Call `step` with a time-out in seconds, and repeat it after retriable errors."""
         deadline = time.monotonic() + seconds_max
         while True:
             try:

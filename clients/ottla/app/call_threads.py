@@ -42,6 +42,7 @@ class CallThread:
         A generator must reset a variable in the context in which it set the variable.
         """
         self._steps: _StepQueue = SimpleQueue()
+        # Calling `end` queues None, which makes the thread exit after its queued functions.
         self.end = weakref.finalize(self, self._steps.put, None)
         self.thread = Context().run(_start_thread, self._steps)
 
@@ -94,11 +95,13 @@ class CallThreads:
         """The abandoned threads, each with the keys of its call."""
 
     def borrow(self) -> CallThread:
+        """Return an idle or new thread, with an empty context."""
         thread = self._idle.pop() if self._idle else CallThread()
         thread.context = Context()
         return thread
 
     def release(self, thread: CallThread, keys: Callable[[], Set[Hashable]]) -> None:
+        """Return a thread to the pool. If it is abandoned, remember its call's keys instead."""
         if thread.is_abandoned:
             self.abandoned[thread.thread] = keys()
             thread.end()
@@ -146,6 +149,7 @@ def _run_steps(steps: _StepQueue) -> None:
 
 
 def _apply_context(context: Context) -> None:
+    """Copy the variables of `context` into the current context."""
     for variable, value in context.items():
         if variable.get(_UNSET) is not value:
             variable.set(value)

@@ -104,6 +104,7 @@ class Caller:
         self._tracer = services.tracer
         self._halt = services.halt
         self._tasks = Tasks(RUN_SECONDS)
+        # A *bare* handler has no middleware, dependencies or time limit around it.
         self._uses_fast_path = (
             self._handlers[0].chain.is_bare and self._dispatch is None and self._tracer is None
         )
@@ -130,6 +131,7 @@ class Caller:
         return float(self._services.connection.common().get("max.poll.interval.ms", 300_000)) / 1000
 
     def _choose_handler(self, source: Source) -> int | None:
+        """Return the index of the handler for a record or batch, or None to skip it."""
         if (dispatch := self._dispatch) is None or isinstance(source, list):
             return 0
         headers = dict(headers_of(source)) if dispatch.reads_headers else {}
@@ -144,6 +146,7 @@ class Caller:
         while length_hint(work.unstarted) and work.error is None:
             context = base.copy()
             with suppress(StopIteration):
+                # The coroutine never suspends, so one `send` runs it to its end.
                 context.run(self._call_in_context(work, context, base, math.inf).send, None)
         work.seconds = monotonic() - began_at
 
@@ -175,6 +178,7 @@ class Caller:
         slice.
         """
         task = asyncio.current_task() if self.is_async else None
+        # Without a task, `int()` stands in for `task.cancelling()`, and always returns 0.
         cancelling: Callable[[], int] = int if task is None else task.cancelling
         try:
             if self._listener.batch is not None:
@@ -206,8 +210,9 @@ class Caller:
         listener, handler, is_async = self._listener, self._handlers[0], self.is_async
         function, exactly_once = listener.function, listener.exactly_once
         parse, wants_record = handler.parse, handler.chain.wants_record
+        # The envelope is the topic, headers and partition that ordinary answers share.
         outputs, envelope = work.outputs, handler.default_envelope
-        kind, dump = handler.last_answer_encoder
+        answer_type, encode_answer = handler.last_answer_encoder
         staged: list[Output] = []
         while length_hint(work.unstarted):
             for message in islice(work.unstarted, _CALLS_PER_CLOCK_READING):
@@ -226,9 +231,10 @@ class Caller:
                     current_stage.reset(token)
                 else:
                     result = await function(value) if is_async else function(value)
-                if type(result) is kind and not staged:
+                # The answer has the same type as the last one, so the cached encoder applies.
+                if type(result) is answer_type and not staged:
                     try:
-                        outputs.values.append(dump(result))
+                        outputs.values.append(encode_answer(result))
                     except Exception:  # `handler.answers` raises a helpful error
                         outputs.add(handler.answers(message, result))
                     else:
@@ -240,8 +246,8 @@ class Caller:
                         work, handler.answers, message, result
                     )
                     outputs.add(staged + answers)
-                    if handler.has_plain_answers and type(result) not in (kind, Answer):
-                        kind, dump = handler.last_answer_encoder = (
+                    if handler.has_plain_answers and type(result) not in (answer_type, Answer):
+                        answer_type, encode_answer = handler.last_answer_encoder = (
                             type(result),
                             bare_encoder(type(result)),
                         )
@@ -256,6 +262,7 @@ class Caller:
                 return
 
     async def _call(self, work: Work, source: Source) -> None:
+        """Call the matching handler for one record or batch, and add its outputs to `work`."""
         if (index := self._choose_handler(source)) is None:
             return
         listener, tracer, handler = self._listener, self._tracer, self._handlers[index]
@@ -290,6 +297,7 @@ class Caller:
     async def _retry_until_schema_arrives(
         self, work: Work, function: Callable[..., Any], *arguments: Any
     ) -> Any:
+        """Call `function`, and repeat it while it waits for the schema registry (SchemaPending)."""
         while True:
             try:
                 result = function(*arguments)
@@ -327,6 +335,7 @@ class _Handler:
         self._has_warned = False
 
     def value(self, message: Message) -> Any:
+        """Decode the value of one record. Raises UndecodableError or SchemaPending."""
         try:
             return self._decode(message.value())
         except UndecodableError:
@@ -363,6 +372,7 @@ class _Handler:
         return [_make_record(message, decode(message.value()), attempt, {}) for message in messages]
 
     def answers(self, source: Source, result: Any) -> list[Output]:
+        """Encode a handler's result as outputs. There are none if the listener has no `to`."""
         if inspect.iscoroutine(result):
             result.close()
             raise TypeError("the handler returned a coroutine; use 'async def', and await it")
@@ -418,6 +428,7 @@ def _contexts_differ(first: Context, second: Context) -> bool:
 
 
 def _find_system_exit(error: BaseException) -> SystemExit | None:
+    """Return the SystemExit that the error is or contains, or None."""
     if isinstance(error, BaseExceptionGroup):
         return next(filter(None, map(_find_system_exit, error.exceptions)), None)
     return error if isinstance(error, SystemExit) else None

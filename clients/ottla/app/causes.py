@@ -29,6 +29,7 @@ class Cause(Enum):
 
 _DEPTH_MAX: Final = 50
 _DRIVER_ERRORS: Final = {"OperationalError", "InterfaceError"}
+"""The names that Python's database API gives to the errors of a database connection."""
 _CONNECTION_ERRORS: Final = {
     *_DRIVER_ERRORS,
     *("ConnectionError", "TimeoutError", "gaierror", "SSLError"),  # Python, redis, requests
@@ -96,6 +97,7 @@ def cause_of(error: BaseException, outage_on: Errors | None) -> Cause:
             return Cause.UNKNOWN
         if isinstance(exception, BaseExceptionGroup):
             causes = {visit(member, depth) for member in exception.exceptions}
+            # One outage decides for the group. The record is at fault only if all members say so.
             return next(c for c in (Cause.OUTAGE, Cause.UNKNOWN, Cause.RECORD) if c in causes)
         direct_cause = _classify_by_code(exception) or _classify_by_class(exception)
         if (inner := exception.__cause__) is None:
@@ -118,6 +120,7 @@ def cause_of(error: BaseException, outage_on: Errors | None) -> Cause:
 
 
 def _classify_by_code(error: BaseException) -> Cause | None:
+    """Classify by the SQLSTATE or the HTTP status. Returns None if neither decides."""
     with suppress(Exception):  # the attributes can be properties that raise
         if state := getattr(error, "sqlstate", None) or getattr(error, "pgcode", None):
             return next(

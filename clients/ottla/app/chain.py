@@ -42,22 +42,25 @@ class Chain:
     def __init__(self, listener: Listener, threads: CallThreads | None) -> None:
         self.listener = listener
         self.threads = threads
+        # `Needs` describes a function's parameters, and whether the function is async.
         self.needs = needs = listener.needs()
         self.wants_record = listener.parameter()[1]
         self.middlewares = listener.middlewares()
         self.dependencies = listener.all_dependencies()
-        others = listener.dependency_needs()
-        kinds = [needs.is_async]
-        if any(other.is_async != needs.is_async for other in others) or (
+        dependency_needs = listener.dependency_needs()
+        # Database connections are repaired in each mode in which user code runs: True stands for
+        # async code, and False for plain code.
+        async_modes = [needs.is_async]
+        if any(other.is_async != needs.is_async for other in dependency_needs) or (
             self.middlewares and not needs.is_async
         ):
-            kinds.insert(0, not needs.is_async)
+            async_modes.insert(0, not needs.is_async)
         self.implicit = [
             Dependency(function)
-            for kind in kinds
-            for function in implicit_dependencies(listener, kind)
+            for is_async in async_modes
+            for function in implicit_dependencies(listener, is_async)
         ]
-        self.has_record_readers = bool(others or self.middlewares or needs.records)
+        self.has_record_readers = bool(dependency_needs or self.middlewares or needs.records)
         """Whether middleware, a dependency or a further parameter may read the `Record`."""
         self.is_bare = (
             not (self.has_record_readers or self.implicit)
@@ -76,6 +79,8 @@ class Chain:
 
 
 class _Call:
+    """One call of a handler through all layers, with its timer and its borrowed thread."""
+
     def __init__(self, chain: Chain) -> None:
         self._chain = chain
         self._thread: CallThread | None = None
@@ -85,6 +90,7 @@ class _Call:
     async def run(self, record: Any) -> Any:
         listener, threads = self._chain.listener, self._chain.threads
         if threads is not None and threads.abandoned:
+            # The thread of a call that timed out may still run. Calls for its keys wait for it.
             seconds = listener.timeout or _CLEAN_UP_SECONDS
             await threads.wait_for_abandoned(
                 _ordering_keys(listener, record), seconds, listener.name
@@ -125,6 +131,7 @@ class _Call:
             ) from error
 
     async def _call_with_connections(self, record: Any) -> Any:
+        """Run the call inside the implicit dependencies, which repair database connections."""
         if not self._chain.implicit:
             return await self._call_middleware(0, record)
         async with AsyncExitStack() as stack:
@@ -133,30 +140,31 @@ class _Call:
             return await self._call_middleware(0, record)
 
     async def _call_middleware(self, index: int, record: Any) -> Any:
+        """Run the middleware at `index`, or the handler if no middleware is left."""
         chain = self._chain
         if index == len(chain.middlewares):
             async with AsyncExitStack() as stack:
                 return await self._await_with_timeout_error(self._call_handler, record, stack)
         answer = None
-        calls: list[Coroutine[Any, Any, Any]] = []
-        received = passed = _batch_offsets(record)
+        inner_calls: list[Coroutine[Any, Any, Any]] = []
+        received_offsets = passed_offsets = _batch_offsets(record)
 
         async def call_inner(record: Any) -> Any:
-            nonlocal answer, passed
+            nonlocal answer, passed_offsets
             if not isinstance(record, Record if chain.listener.batch is None else list):
                 raise TypeError("pass the middleware's first argument to call_next")
             offsets = _batch_offsets(record)
-            answer, passed = await self._call_middleware(index + 1, record), offsets
+            answer, passed_offsets = await self._call_middleware(index + 1, record), offsets
             return answer
 
         def call_next(record: Any) -> Coroutine[Any, Any, Any]:
-            calls.append(call_inner(record))
-            return calls[-1]
+            inner_calls.append(call_inner(record))
+            return inner_calls[-1]
 
         result = await chain.middlewares[index](record, call_next)
         if inspect.iscoroutine(result):  # `return call_next(record)`
             result = await result
-        for call in calls:
+        for call in inner_calls:
             if inspect.getcoroutinestate(call) == inspect.CORO_CREATED:
                 call.close()
                 raise TypeError(
@@ -165,7 +173,7 @@ class _Call:
         if result is not None and result is not answer:
             return result
         # If the middleware forgot `return`, use the handler's answer.
-        return _align_answers(answer, passed, received)
+        return _align_answers(answer, passed_offsets, received_offsets)
 
     async def _call_handler(self, record: Any, stack: AsyncExitStack) -> Any:
         chain = self._chain
@@ -194,6 +202,10 @@ class _Call:
     async def _resolve_dependency(
         self, dependency: Dependency, record: Any, stack: AsyncExitStack, cache: dict[Function, Any]
     ) -> Any:
+        """Return a dependency's value.
+
+        `stack` receives its clean-up, and `cache` lasts for one call.
+        """
         if dependency.use_cache and dependency.dependency in cache:
             return cache[dependency.dependency]
         function = overridden(dependency.dependency, self._chain.listener.scopes)
@@ -246,6 +258,7 @@ class _Call:
         return await self._run_blocking(open_plain)
 
     async def _run_blocking(self, function: Callable[[], Any], *, is_clean_up: bool = False) -> Any:
+        """Run a plain function on the call's borrowed thread, or directly on a worker's thread."""
         if (threads := self._chain.threads) is None:
             return function()
         self._thread = self._thread or threads.borrow()

@@ -24,6 +24,10 @@ from ottla.client.settings.redirects import Redirect
 logger = logging.getLogger("ottla.app")
 
 _REGISTRY_ACCESS_PREFIXES: Final = ("basic.auth.", "bearer.auth.", "ssl.", "proxy")
+"""Prefixes of the settings for reaching the regular registry.
+
+A test's registry does not get them.
+"""
 
 
 class _App(Protocol):
@@ -54,6 +58,7 @@ class Destination:
     @property
     def is_explicit(self) -> bool:
         """Whether the code or the command line names the cluster."""
+        # `target.typed` has the options that the user typed on the command line.
         return bool(self._address or target.typed.keys() & {"bootstrap", "cluster"})
 
     @property
@@ -96,6 +101,9 @@ class Destination:
             )
 
     def on_connected(self, connection: Connection) -> None:
+        """Register the app with the test's redirect, or warn that it is back on its regular
+        cluster.
+        """
         if self.redirect is not None:
             self.redirect.connected.add(self._app)
         if self.is_after_test and not (self.redirect or self.is_explicit):
@@ -117,6 +125,10 @@ class Destination:
         return Connection(app.name, redirect.bootstrap, redirect.applied_to(app.config))
 
     def _registry_variable(self) -> str:
+        """Return the registry URL from the environment, or "" if it is not set.
+
+        A test's own variables apply only if the app names that test's cluster.
+        """
         test = redirects.current()
         names_test_cluster = test is not None and test.bootstrap == self._address
         variables = os.environ if names_test_cluster else redirects.regular_variables()

@@ -43,6 +43,7 @@ def merged(first: Listener, second: Listener) -> Listener:
     """
     names = f"the listeners {first.name} and {second.name}"
     try:
+        # The object is created only to check that the handlers can be distinguished.
         Dispatch([*first.handlers, second])
     except ConfigError as error:
         topic = min(first.topics, default=None) or first.patterns[0].pattern
@@ -55,6 +56,7 @@ def merged(first: Listener, second: Listener) -> Listener:
         if field.name in _PER_HANDLER_OPTIONS:
             continue
         first_value, second_value = getattr(first, field.name), getattr(second, field.name)
+        # Equal tuples count as the same only if their classes match too. `<=` means "implies".
         is_same = first_value == second_value and isinstance(first_value, tuple) <= (
             type(first_value) is type(second_value)
         )
@@ -91,6 +93,7 @@ class Dispatch:
             for index, handler in enumerate(handlers)
             if handler.when
         ]
+        # The handler that requires the most headers is tried first.
         self._by_headers.sort(key=lambda pair: -len(pair[1]))
         self.reads_headers = bool(self._by_headers)
         self._fallback_handler = next(
@@ -108,8 +111,8 @@ class Dispatch:
 
         Raises UndecodableError.
         """
-        for index, wanted in self._by_headers:
-            if all(headers.get(name) == text for name, text in wanted):
+        for index, required_headers in self._by_headers:
+            if all(headers.get(name) == text for name, text in required_headers):
                 return index
         tag = None
         if self._field is not None:
@@ -118,16 +121,18 @@ class Dispatch:
             except UndecodableError:
                 if self._fallback_handler is None:
                     raise
-            if (found := self._by_tag.get(tag)) is not None:
-                return found
+            if (tagged_handler := self._by_tag.get(tag)) is not None:
+                return tagged_handler
         if self._fallback_handler is not None or self._ignores_unknown:
             return self._fallback_handler
-        names = sorted({name for _, wanted in self._by_headers for name, _ in wanted})
-        seen = [f"the header {name} is {headers.get(name)!r:.100}" for name in names]
+        names = sorted(
+            {name for _, required_headers in self._by_headers for name, _ in required_headers}
+        )
+        observations = [f"the header {name} is {headers.get(name)!r:.100}" for name in names]
         if self._field is not None:
-            seen.append(f"the field {self._field} is {tag!r:.100}")
+            observations.append(f"the field {self._field} is {tag!r:.100}")
         raise UndecodableError(
-            f"no handler accepts the record: {', '.join(seen)}; add a handler, or pass "
+            f"no handler accepts the record: {', '.join(observations)}; add a handler, or pass "
             "ignore_unknown=True"
         )
 
@@ -137,6 +142,7 @@ def _to_bytes(value: str | bytes) -> bytes:
 
 
 def _read_tag(field: str, value: bytes | None) -> object:
+    """Return the value of `field` in a JSON object, or None unless it is a string or an integer."""
     if value is None:
         return None
     try:
@@ -149,14 +155,20 @@ def _read_tag(field: str, value: bytes | None) -> object:
 
 def _tag_table(handlers: dict[int, Listener]) -> tuple[str, dict[object, int]]:
     """Return the field that distinguishes the types, and the handler for each of its values."""
-    members = [
+    union_members = [
         (index, tags)
         for index, handler in handlers.items()
         for tags in _literal_fields(handler.parameter()[0])
     ]
-    shared = [name for name in members[0][1] if all(name in tags for _, tags in members)]
-    for name in sorted(shared, key=lambda field: not field.lower().endswith(("type", "kind"))):
-        pairs = {(tag, index) for index, tags in members for tag in tags[name]}
+    common_fields = [
+        name for name in union_members[0][1] if all(name in tags for _, tags in union_members)
+    ]
+    # Try the fields whose names end in "type" or "kind" first. A field qualifies if none of its
+    # tags belongs to two handlers.
+    for name in sorted(
+        common_fields, key=lambda field: not field.lower().endswith(("type", "kind"))
+    ):
+        pairs = {(tag, index) for index, tags in union_members for tag in tags[name]}
         if len(table := dict(pairs)) == len(pairs):
             return name, table
     raise ConfigError(f"each handler needs {_HANDLER_CONDITION_ADVICE}")
@@ -175,8 +187,8 @@ def _literal_fields(kind: Any) -> list[dict[str, list[object]]]:
             for tags in _literal_fields(member)
         ]
     if origin is Annotated:
-        marks = [mark if isinstance(mark, type) else type(mark) for mark in arguments[1:]]
-        if any(issubclass(mark, Format) for mark in marks):
+        marker_classes = [mark if isinstance(mark, type) else type(mark) for mark in arguments[1:]]
+        if any(issubclass(mark, Format) for mark in marker_classes):
             raise ConfigError("values with a schema registry need when=, which reads a header")
         return _literal_fields(arguments[0])
     values_by_field: dict[str, Sequence[object]] = {}

@@ -116,6 +116,7 @@ def keep_clocks_running() -> None:
         return
 
     def monotonic() -> Any:
+        # Frame 1 is freezegun's replacement of `time.monotonic`, and frame 2 is its caller.
         caller = sys._getframe(2).f_globals.get("__name__", "")
         is_exempt = sys._getframe(1).f_code is api.fake_monotonic.__code__
         return (

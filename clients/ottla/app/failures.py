@@ -27,6 +27,7 @@ from ottla.dead_letters.headers import OMITTED, TIMESTAMP_TYPES, dead_letter_hea
 logger = logging.getLogger("ottla.app")
 
 _VALUE_OMITTED_HEADER: Final = (OMITTED, b"value")
+"""The header that marks a dead letter whose value was left out."""
 _SHORT_HEADER_BYTES_MAX: Final = 256
 
 
@@ -66,13 +67,13 @@ def report_failure(
 def dead_letter(listener: Listener, message: Message, error: BaseException) -> Output:
     """Return the record with Spring's headers, addressed to its dead letter topic."""
     try:
-        original = headers_of(message)
+        original_headers = headers_of(message)
     except UndecodableError:
-        original = None
+        original_headers = None
     topic = str(message.topic())
     timestamp_type, timestamp_ms = message.timestamp()
     headers = dead_letter_headers(
-        original or [],
+        original_headers or [],
         error,
         topic=topic,
         partition=message.partition() or 0,
@@ -81,10 +82,10 @@ def dead_letter(listener: Listener, message: Message, error: BaseException) -> O
         timestamp_type=TIMESTAMP_TYPES[timestamp_type],
         group=listener.group,
     )
-    if original is None:
+    if original_headers is None:
         headers.append((OMITTED, b"headers"))
-    to = listener.dead_letter_topic(topic)
-    return message, to, message.value(), message.key(), list(headers), ANY_PARTITION
+    letter_topic = listener.dead_letter_topic(topic)
+    return message, letter_topic, message.value(), message.key(), list(headers), ANY_PARTITION
 
 
 def smaller(letter: Output) -> Output | None:
@@ -108,8 +109,10 @@ def smaller(letter: Output) -> Output | None:
     ]
     if truncated != headers:
         return source, topic, value, key, truncated, partition
-    short = [header for header in truncated if len(header[1] or b"") <= _SHORT_HEADER_BYTES_MAX]
-    return source, topic, b"", key, [*short, _VALUE_OMITTED_HEADER], partition
+    short_headers = [
+        header for header in truncated if len(header[1] or b"") <= _SHORT_HEADER_BYTES_MAX
+    ]
+    return source, topic, b"", key, [*short_headers, _VALUE_OMITTED_HEADER], partition
 
 
 def _truncate_header(name: str, text: bytes) -> bytes:

@@ -21,6 +21,7 @@ from typing import Final
 _WEAKREF_FINALIZE_CODE: Final = weakref.finalize.__call__.__code__
 _F_LOCALS_IS_COPY: Final = sys.version_info < (3, 13)
 _DELETED_ARGUMENT: Final = object()
+"""Stands for an argument whose variable the function has deleted."""
 
 
 def is_interruption(caller: FrameType | None, origin: Container[FrameType]) -> bool:

@@ -42,6 +42,8 @@ class LateRunner:
 
     The listeners of an app share the lock `checking`, so that they occupy only one thread of the
     loop's executor.
+
+    `make` creates the other runner. `fault` is the reason why it cannot start yet.
     """
 
     def __init__(
@@ -78,12 +80,12 @@ class LateRunner:
                 await self._runner.start()
                 self._start_error = None
             except Exception as error:
-                earlier, self._start_error = self._start_error, reason(error)
-                failed, self._runner = self._runner, None
-                if failed is not None:
-                    if self._start_error != earlier:
+                previous_error, self._start_error = self._start_error, reason(error)
+                failed_runner, self._runner = self._runner, None
+                if failed_runner is not None:
+                    if self._start_error != previous_error:
                         logger.error(
                             "a listener cannot start, and tries again: %s", self._start_error
                         )
-                    await failed.stop(_REACH_CLUSTER_TIMEOUT_SECONDS)
+                    await failed_runner.stop(_REACH_CLUSTER_TIMEOUT_SECONDS)
                 await asyncio.sleep(_RETRY_SECONDS)

@@ -147,13 +147,14 @@ class Listener:
 
     def dependency_needs(self) -> list[Needs]:
         """Return the `Needs` of every dependency that a call uses. Raises ConfigError."""
-        marks = [*self.all_dependencies(), *self.needs().dependencies.values()]
-        return list(all_needs(marks, self.scopes))
+        dependencies = [*self.all_dependencies(), *self.needs().dependencies.values()]
+        return list(all_needs(dependencies, self.scopes))
 
     def check_parameters(self) -> None:
         """Raise ConfigError if Ottla cannot fill a parameter of a handler, dependency or
         middleware.
         """
+        # Pairs of a parameter's name and whether it is annotated as a list of records.
         record_parameters = [
             parameter
             for needs in (self.needs(), *self.dependency_needs())
@@ -204,6 +205,7 @@ class Listener:
         return _unwrap_annotation(annotation, (Answer,))
 
     def _option_error(self) -> str | None:
+        """Return what is wrong with the options, or None."""
         return self._topic_error() or self._value_error() or self._combination_error()
 
     def _topic_error(self) -> str | None:
@@ -213,8 +215,10 @@ class Listener:
                 "record, catch the error in the handler; to keep trying, pass retry=[1, 10, ...]"
             )
         dead_letter_topics = [self.dead_letter_topic(topic) for topic in self.topics]
-        written = [topic for topic in (self.to, self.dead_letters or None) if topic is not None]
-        for topic in (*self.topics, *dead_letter_topics, *written):
+        output_topics = [
+            topic for topic in (self.to, self.dead_letters or None) if topic is not None
+        ]
+        for topic in (*self.topics, *dead_letter_topics, *output_topics):
             if not is_topic_name(topic):
                 advice = "use up to 249 of a-z A-Z 0-9 . _ -"
                 if topic in self.topics and set(str(topic)) & set("*^"):
@@ -231,7 +235,8 @@ class Listener:
             return "a handler is a function"
         if inspect.isgeneratorfunction(self.function) or inspect.isasyncgenfunction(self.function):
             return "a handler cannot yield; return the answer, or call app.send"
-        errors = "an exception class, or a tuple of them"
+        exception_classes = "an exception class, or a tuple of them"
+        # For each option: whether its value is valid, and a description of the valid values.
         rules = {
             "group": (isinstance(self.group, str), "a str"),
             "workers": (_is_count(self.workers, WORKERS_MAX), f"between 1 and {WORKERS_MAX}"),
@@ -239,9 +244,12 @@ class Listener:
                 self.batch is None or _is_count(self.batch, BATCH_MAX),
                 f"between 1 and {BATCH_MAX}",
             ),
-            "retry_on": (_are_exception_classes(self.retry_on), errors),
-            "give_up_on": (_are_exception_classes(self.give_up_on), errors),
-            "outage_on": (self.outage_on is None or _are_exception_classes(self.outage_on), errors),
+            "retry_on": (_are_exception_classes(self.retry_on), exception_classes),
+            "give_up_on": (_are_exception_classes(self.give_up_on), exception_classes),
+            "outage_on": (
+                self.outage_on is None or _are_exception_classes(self.outage_on),
+                exception_classes,
+            ),
             "pause_on_outage": (isinstance(self.pause_on_outage, bool), "True or False"),
             "ignore_unknown": (isinstance(self.ignore_unknown, bool), "True or False"),
             "timeout": (self.timeout is None or _is_positive(self.timeout), "seconds above 0"),
@@ -250,9 +258,9 @@ class Listener:
             "batch_wait": (self.batch_wait == 0 or _is_positive(self.batch_wait), "seconds"),
             "when": (_are_headers(self.when), 'headers with values, as in {"type": "created"}'),
         }
-        for name, (is_valid, wanted) in rules.items():
+        for name, (is_valid, expectation) in rules.items():
             if not is_valid:
-                return f"{name} must be {wanted}, not {getattr(self, name)!r}"
+                return f"{name} must be {expectation}, not {getattr(self, name)!r}"
         return None
 
     def _combination_error(self) -> str | None:

@@ -78,9 +78,12 @@ def printable(text: str) -> str:
 
 def set_up_log(level: LogLevel, log_format: LogFormat) -> None:
     """Log to standard error, unless the program has configured logging itself."""
-    for name, value, known in (("log_level", level, LEVELS), ("log_format", log_format, FORMATS)):
-        if value not in known:
-            raise ConfigError(f"{name} is one of {', '.join(known)}, not {value!r}")
+    for name, value, allowed_values in (
+        ("log_level", level, LEVELS),
+        ("log_format", log_format, FORMATS),
+    ):
+        if value not in allowed_values:
+            raise ConfigError(f"{name} is one of {', '.join(allowed_values)}, not {value!r}")
     handler = logging.StreamHandler()
     handler.setFormatter(BoundedJsonFormatter() if log_format == "json" else ReadableFormatter())
     logging.basicConfig(level=level.upper(), handlers=[handler])

@@ -73,6 +73,8 @@ class Breaker:
         self._quick_probes_min = _QUEUE_QUICK_PROBES_MIN if is_queue else _QUICK_PROBES_MIN
         self.is_open = False
         self.opened_at = self._closed_at = self.probe_at = -math.inf
+        # The number of probes in the current or latest outage. `probe_at` is when the next may
+        # start.
         self.probes = 0
         self.quick_probes = 0
         """This many new records are tried without a delay, to get past a series of bad records."""
@@ -92,6 +94,7 @@ class Breaker:
         """
 
     def admits(self, now: float) -> bool:
+        """Return whether a call may start: always if closed, and otherwise if a probe is due."""
         return not self.is_open or now >= self.probe_at
 
     def is_at_fault(self, history: FailureHistory) -> bool | None:
@@ -105,6 +108,7 @@ class Breaker:
         return True if self._succeeded_at > history.failed_at else None
 
     def on_start(self, now: float) -> None:
+        """Note the start of a call, which is a probe if the breaker is open."""
         if self.is_open:
             self.probes += 1
             self._probe_started_at, self.probe_at = now, now + _HANGING_PROBE_SECONDS
@@ -136,6 +140,7 @@ class Breaker:
         outage, or if the call began before the last outage ended and may have failed because of
         that outage.
         """
+        # The history begins at the record's first failure, and again at its first outage error.
         is_new = history.first_failed_at == math.inf or is_outage_error > history.had_outage_error
         if is_new:
             history.first_failed_at, history.had_outage_error = now, is_outage_error
@@ -146,9 +151,11 @@ class Breaker:
             not fails_alone or started_at > self.opened_at
         )
         if not (self.is_open or fails_alone or overlaps_last_outage):
-            other_key, other = self._suspect or (key, history)
-            if other.first_failed_at < self._succeeded_at:
-                other_key, other = key, history
+            # Compare with the previous failed record, unless a call has succeeded since it first
+            # failed.
+            suspect_key, suspect_history = self._suspect or (key, history)
+            if suspect_history.first_failed_at < self._succeeded_at:
+                suspect_key, suspect_history = key, history
             self._suspect = key, history
             if (
                 self._succeeded_at < self.opened_at
@@ -157,17 +164,20 @@ class Breaker:
                 # The last outage ended without a success, so resume it. On a quiet topic, records
                 # fail one by one, and each would otherwise become a dead letter.
                 self._open(now)
-            elif is_outage_error or other_key != key:
-                other.counted = self.abandoned_blockers = 0
+            elif is_outage_error or suspect_key != key:
+                suspect_history.counted = self.abandoned_blockers = 0
                 self._outage_trigger_histories, self._blockers_expendable_at = (
-                    (other, history),
+                    (suspect_history, history),
                     now + _BLOCKING_RECORD_WAIT_SECONDS[0],
                 )
                 self._open(now)
+        # A probe has failed. Delay the next one, unless this was a quick probe with a new record.
         elif started_at == self._probe_started_at and not (
             is_new and self.probes < self.quick_probes
         ):
             self.probe_at = now + self._backoff.next_seconds()
+        # The service is evidently down, so blockers wait longest, and no other record is
+        # expendable.
         if is_outage_error:
             self._outage_trigger_histories, self._blockers_expendable_at = (
                 (),
@@ -217,13 +227,15 @@ class Breaker:
         )
 
     def _open(self, now: float) -> None:
-        wanted = 4 * self.probes if now < self._closed_at + PROBE_SECONDS_MAX else 0
-        self.quick_probes = min(max(wanted, self._quick_probes_min), _QUICK_PROBES_MAX)
+        """Begin an outage. If the last one has only just ended, allow more quick probes."""
+        wanted_probes = 4 * self.probes if now < self._closed_at + PROBE_SECONDS_MAX else 0
+        self.quick_probes = min(max(wanted_probes, self._quick_probes_min), _QUICK_PROBES_MAX)
         self.is_open, self.opened_at, self.probe_at = True, now, now
         self.probes, self._suspect = 0, None
         self._backoff.reset()
 
     def close(self, now: float) -> None:
+        """End the outage, if there is one."""
         if self.is_open:
             self.is_open, self._closed_at, self._probe_started_at = False, now, None
 

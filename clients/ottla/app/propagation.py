@@ -31,7 +31,10 @@ from ottla.app.staging import OTHER_PROCESS, Stage, current_stage, stage_at
 
 
 class _StagedFunction:
-    """A function that runs in the transaction (`Stage`) of the code that submitted it."""
+    """A function that runs in the transaction (`Stage`) of the code that submitted it.
+
+    The default `OTHER_PROCESS` is a stage that rejects sends. It applies after unpickling.
+    """
 
     def __init__(self, function: Callable[..., Any], stage: Stage | None = OTHER_PROCESS) -> None:
         self._function = function
@@ -99,12 +102,18 @@ def install() -> None:
 
 
 def _wrap(owner: type, name: str, inside_stage: Callable[..., Any] | None = None) -> None:
+    """Replace a method of the class `owner`.
+
+    Inside a transaction, the replacement calls `inside_stage` if it is given. That function
+    receives the stage, the bound original method, the instance and the arguments.
+    """
     original = getattr(owner, name)
 
     @functools.wraps(original)
     def method(self: object, /, *arguments: Any, **options: Any) -> Any:
         if current_stage.get() is None:
             return original(self, *arguments, **options)
+        # `stage_at` returns None if the caller is a signal handler or a finalizer.
         if (stage := stage_at(sys._getframe().f_back)) is None:
             return _StagedFunction(original, None)(self, *arguments, **options)
         if inside_stage is None:
@@ -123,9 +132,13 @@ def _make_stage_wrapper(**positions: int) -> Callable[..., Any]:
     def call(stage: Stage, method: Any, _: object, arguments: Any, options: Any) -> Any:
         arguments = list(arguments)
         for name, position in positions.items():
-            holder, at = (arguments, position) if position < len(arguments) else (options, name)
-            if (holder is arguments or name in options) and holder[at] is not None:
-                holder[at] = _StagedFunction(holder[at], stage)
+            container, position_or_name = (
+                (arguments, position) if position < len(arguments) else (options, name)
+            )
+            if (container is arguments or name in options) and container[
+                position_or_name
+            ] is not None:
+                container[position_or_name] = _StagedFunction(container[position_or_name], stage)
         return _StagedFunction(method, None)(*arguments, **options)  # new workers inherit no stage
 
     return call

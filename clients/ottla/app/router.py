@@ -47,9 +47,9 @@ class Router:
         if not _is_router(router) or router._contains(self):
             raise ConfigError("include_router needs another Router of ottla.app")
         if dependencies:
-            between = Router(dependencies=dependencies)
-            between.include_router(router)
-            router = between
+            wrapper_router = Router(dependencies=dependencies)
+            wrapper_router.include_router(router)
+            router = wrapper_router
         for listener in router._declared:
             self._declare(listener)
         router._parents.append(self)
@@ -161,6 +161,9 @@ class Router:
         return register
 
     def _declare(self, listener: Listener) -> None:
+        """Add a handler here and in all parent routers, merging it with a listener of the same
+        topics.
+        """
         scopes = (self, *listener.scopes)
         listener = replace(listener, group=listener.group or self.name, scopes=scopes)
         _check_types(listener)
@@ -174,12 +177,14 @@ class Router:
 
     def _add(self, listener: Listener) -> None:
         """Add a listener. A listener that has gained a handler replaces its earlier version."""
-        kept = [other for other in self.listeners if not _have_same_subscription(other, listener)]
-        for other in kept:
+        other_listeners = [
+            other for other in self.listeners if not _have_same_subscription(other, listener)
+        ]
+        for other in other_listeners:
             if other.group != listener.group:
                 continue
-            if shared := _shared_topics(other, listener):
-                fault = f"would each receive only a part of the topic {min(shared)}"
+            if shared_topics := _shared_topics(other, listener):
+                fault = f"would each receive only a part of the topic {min(shared_topics)}"
             elif other.queue != listener.queue:
                 fault = "cannot be in one group, since only one of them is a queue"
             else:
@@ -187,12 +192,14 @@ class Router:
             raise ConfigError(
                 f"the listeners {other.name} and {listener.name} {fault}; pass group= to one"
             )
-        self.listeners[:] = [*kept, listener]
+        self.listeners[:] = [*other_listeners, listener]
 
     def _contains(self, router: Router) -> bool:
+        """Return whether `router` is this router, or is included in it at any depth."""
         return router is self or any(map(self._contains, router._parents))
 
     def _check_stopped(self, action: str) -> None:
+        """Raise OttlaError if an app that includes this router is running."""
         for parent in self._parents:
             parent._check_stopped(action)
 
@@ -237,10 +244,11 @@ def _check_types(listener: Listener) -> None:
         check_annotation(listener.answer(), is_written=True)
         listener.check_parameters()
         if listener.when is not None:
+            # The object is created only for the checks in its constructor.
             Dispatch(listener.handlers)
     except signatures.UnresolvedError:
         pass  # the module may define the name further down, and the start checks it again
     except ConfigError as error:
-        # an undefined name inside a type is also checked again at the start
+        # An undefined name inside a type is also checked again at the start.
         if not isinstance(error.__cause__, NameError):
             raise ConfigError(f"listener {listener.name}: {error}") from None

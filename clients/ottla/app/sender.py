@@ -125,6 +125,7 @@ class Sender:
                 fail(error.args[0].str(), error.args[0].code())
             if self._wake is not None:
                 self._wake.set()
+            # There is no reporting thread, so wait for the report here.
             if self._thread is None and self._producer is not None:
                 self._producer.flush(self.wait_seconds_max or -1)
         return future
@@ -202,12 +203,14 @@ class Sender:
         return self._producer
 
     def _retire(self, producer: Producer) -> None:
+        """Stop using a producer. Its reporting thread then fails the queued records, and ends."""
         with self._lock:
             if self._producer is producer:
                 self._producer = None
                 atexit.unregister(self.close)
 
     def _retire_if_unused(self, producer: Producer) -> None:
+        """Retire the producer if the owner was garbage collected and no record is queued."""
         is_dropped = self._owner is not None and self._owner() is None
         # Take the lock, since a `__del__` can still send. Do not wait for the lock, since the
         # thread that holds it may be waiting for this thread.

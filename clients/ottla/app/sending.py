@@ -82,6 +82,7 @@ class Template:
         while isinstance(data := self._encode(value, topic, format, began_at), SchemaPending):
             running_loop()
             await data.wait()
+        # The stage of the current transaction, or None outside transactions.
         stage = stage_at(None)
         with self._prepare_send(
             topic, data, key, headers, partition, timestamp_ms, stage
@@ -114,6 +115,7 @@ class Template:
         began_at = time.monotonic()
         while isinstance(data := self._encode(value, topic, format, began_at), SchemaPending):
             data.wait_sync()
+        # The caller's frame shows whether a signal handler or finalizer interrupts the transaction.
         stage = stage_at(sys._getframe().f_back)
         with self._prepare_send(
             topic, data, key, headers, partition, timestamp_ms, stage
@@ -122,6 +124,7 @@ class Template:
                 return Sent(topic, None, None)
             sender = self._linked()[1]
             sender.check_can_wait()
+            # The lock serves as an event: the delivery report releases it.
             pending = threading.Lock()
             pending.acquire()
             sent = sender.send(*record, on_done=lambda _: pending.release())
@@ -142,7 +145,9 @@ class Template:
     def _linked(self) -> tuple[Connection, Sender]:
         """Return the connection settings and the sender, which the first call creates."""
         if any(listener.exactly_once for listener in self.listeners):
+            # Make the threads that a handler starts inherit its transaction.
             propagation.install()
+        # Keep the app's timers running if a test freezes time with freezegun.
         keep_clocks_running()
         with self._lock:
             self._check_caller()
@@ -154,9 +159,11 @@ class Template:
             return self._link
 
     def _check_caller(self) -> None:
+        """Raise SendError if the caller has outlived a test and would use the regular cluster."""
         self._destination.check_caller()
 
     def _ensure_committer(self) -> Committer:
+        """Return the object that writes transactions, and create it if needed."""
         with self._lock:
             connection, _ = self._linked()
             self._committer = self._committer or Committer(self.name, connection)
@@ -188,6 +195,7 @@ class Template:
     def _encode(
         self, value: object, topic: str, format: Format | None, began_at: float
     ) -> bytes | SchemaPending | None:
+        """Return the encoded value, or a SchemaPending on which to wait before the next try."""
         if not is_topic_name(topic):
             raise SendError(f"{topic!r} is not a topic name: use up to 249 of a-z A-Z 0-9 . _ -")
         if format is not None:  # encoding may register a schema

@@ -41,6 +41,7 @@ def resolved(function: Callable[..., Any], annotation: object) -> Any:
     *_, inner = _unwrap_layers(function)
     module = getattr(sys.modules.get(getattr(inner, "__module__", "")), "__dict__", {})
     names = getattr(inner, "__globals__", module)
+    # `get_type_hints` needs an object with annotations, so wrap this one annotation in one.
     holder = SimpleNamespace(__annotations__={"value": annotation})
     try:
         return get_type_hints(holder, names, include_extras=True)["value"]

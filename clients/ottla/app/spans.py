@@ -42,9 +42,13 @@ class Spans:
             "ottla.listener": listener.name,
             "ottla.attempt": attempt,
         }
-        origins = [_extract_trace_context(listener, message) for message in messages[:_LINKS_MAX]]
-        senders = [trace.get_current_span(origin).get_span_context() for origin in origins]
-        links = [trace.Link(sender) for sender in senders if sender.is_valid]
+        sender_contexts = [
+            _extract_trace_context(listener, message) for message in messages[:_LINKS_MAX]
+        ]
+        sender_spans = [
+            trace.get_current_span(origin).get_span_context() for origin in sender_contexts
+        ]
+        links = [trace.Link(sender) for sender in sender_spans if sender.is_valid]
         if listener.batch is None:
             attributes |= _record_attributes(messages[0])
         else:
@@ -52,7 +56,7 @@ class Spans:
         topics = {message.topic() for message in messages}
         topic = topics.pop() if len(topics) == 1 else None
         # Attaching the context passes its baggage on too.
-        token = context.attach(origins[0] if listener.batch is None else context.Context())
+        token = context.attach(sender_contexts[0] if listener.batch is None else context.Context())
         try:
             with self._span("process", trace.SpanKind.CONSUMER, topic, attributes, links):
                 yield

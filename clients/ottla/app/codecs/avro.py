@@ -25,6 +25,8 @@ _AVRO_NATIVE_TYPES: Final = (bytes, bytearray, datetime, date, time)
 
 
 class AvroSerde:
+    """Reads and writes values of the type `kind`. `schema` is the user's schema text, if any."""
+
     def __init__(self, kind: Any, schema: str | None, registry: Any) -> None:
         self._kind = kind
         self._schema = schema
@@ -34,6 +36,7 @@ class AvroSerde:
         self._recursive_schema = lru_cache(_WRITER_SCHEMAS_MAX)(self._writer_schema_if_recursive)
 
     def read(self, data: bytes, schema_id: int) -> Any:
+        """Decode a value, which begins with a magic byte and a schema id of four bytes."""
         if (schema := self._recursive_schema(schema_id)) is not None:
             # A deeply nested value overflows the stack of the compiled reader, which kills the
             # process. So the pure Python reader, which raises RecursionError instead, tries the
@@ -42,10 +45,10 @@ class AvroSerde:
         return self._convert(self._deserializer(data))
 
     def serializer(self, settings: dict[str, Any]) -> Any:
-        kept = (*_AVRO_NATIVE_TYPES, Decimal) if self._schema else _AVRO_NATIVE_TYPES
+        native_types = (*_AVRO_NATIVE_TYPES, Decimal) if self._schema else _AVRO_NATIVE_TYPES
         schema = self._schema or json.dumps(derive_schema(self._kind))
         return AvroSerializer(
-            self._registry, schema, lambda value, _: to_builtins(value, kept), settings
+            self._registry, schema, lambda value, _: to_builtins(value, native_types), settings
         )
 
     def _writer_schema_if_recursive(self, schema_id: int) -> Any:
@@ -58,11 +61,12 @@ class AvroSerde:
             raise ValueError(f"its schema has the format {schema.schema_type}")
         named: dict[str, Any] = {}
         parsed = self._parse(schema, named)
-        shape = _SchemaChecker(named)
-        shape.has_bytes(parsed)
-        return parsed if shape.is_recursive else None
+        checker = _SchemaChecker(named)
+        checker.has_bytes(parsed)
+        return parsed if checker.is_recursive else None
 
     def _parse(self, schema: Any, named: dict[str, Any]) -> Any:
+        """Parse a schema and its references, and add their named types to `named`."""
         for reference in schema.references or ():
             if reference.name not in named:
                 version = self._registry.get_version(reference.subject, reference.version, True)

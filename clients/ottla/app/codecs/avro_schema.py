@@ -41,6 +41,7 @@ _DEFAULT_TYPES: Final[dict[type, tuple[str, ...]]] = {
     list: ("array",),
     dict: ("map",),
 }
+"""For each Python type of a default value, the Avro types that can have that default."""
 _AVRO_NAME_PATTERN: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _PASS_SCHEMA_ADVICE: Final = "pass the schema, as in Avro(schema_text)"
 
@@ -54,6 +55,7 @@ def derive_schema(kind: Any) -> Any:
 
 
 def _node_schema(node: nodes.Type, named: dict[str, Any], place: str) -> Any:
+    """Return the Avro schema of a node in msgspec's description of a type."""
     if type(node) in _SCALARS:
         return _SCALARS[type(node)]
     match node:

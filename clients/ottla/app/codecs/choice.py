@@ -113,16 +113,16 @@ def _split_annotation(annotation: Any) -> tuple[Any, bool, Format | None]:
                 kind = Annotated[kind, mark]
         return kind, is_optional, format
     if origin in (Union, UnionType):
-        kinds, optional, formats = zip(
+        kinds, optional_flags, formats = zip(
             *(_split_annotation(member) for member in arguments if member is not NoneType),
             strict=True,
         )
         if len(set(formats)) > 1:
             raise ConfigError(f"the members of {annotation} have different formats; choose one")
-        return Union[kinds], NoneType in arguments or any(optional), formats[0]  # noqa: UP007
-    for link in ("__supertype__", "__value__"):  # NewType, and aliases from `type`
-        if origin is None and hasattr(annotation, link):
-            return _split_annotation(getattr(annotation, link))
+        return Union[kinds], NoneType in arguments or any(optional_flags), formats[0]  # noqa: UP007
+    for alias_attribute in ("__supertype__", "__value__"):  # NewType, and aliases from `type`
+        if origin is None and hasattr(annotation, alias_attribute):
+            return _split_annotation(getattr(annotation, alias_attribute))
     if annotation in (Any, object, None, NoneType):
         return Any, True, None
     return annotation, False, None

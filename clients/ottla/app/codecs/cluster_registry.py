@@ -98,6 +98,7 @@ def _tls_context(connection: Mapping[str, Any]) -> ssl.SSLContext:
     for name in ("ssl.keystore.location", "ssl.certificate.pem", "ssl.key.pem"):
         if connection.get(name):
             raise _unsupported_login_error(name)
+    # For librdkafka, "probe" means the system's CA certificates.
     location = str(connection.get("ssl.ca.location") or "probe")
     if text := connection.get("ssl.ca.pem"):
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

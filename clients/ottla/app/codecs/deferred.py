@@ -28,6 +28,8 @@ _REGISTRY_METHOD_BY_ACTION: Final = {
 
 
 class _RecordingRegistry(SchemaRegistry):
+    """A registry that records each request instead of sending it, and responds with the id 0."""
+
     def __init__(self) -> None:
         super().__init__()
         self.requests: Requests = []
@@ -73,6 +75,7 @@ def complete(data: bytes, requests: Requests, registry: SchemaRegistry) -> bytes
         send = getattr(registry, _REGISTRY_METHOD_BY_ACTION[request["action"]])
         registered[request["subject"]] = send(request["subject"], schema, normalize_schemas=False)
     schema_id: int = registered[requests[-1]["subject"]].schema_id
+    # The schema id occupies the four bytes after the magic byte.
     return data[:1] + schema_id.to_bytes(4) + data[5:]
 
 

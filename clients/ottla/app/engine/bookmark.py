@@ -58,26 +58,26 @@ class Bookmark:
 
     def metadata(self) -> str:
         """Return the metadata to commit, which is empty if the offset alone is sufficient."""
-        held = f"held:{self.holder}:" if self.holder else ""
+        holder_prefix = f"held:{self.holder}:" if self.holder else ""
         if not self.unfinished:
-            return held
+            return holder_prefix
         steps = "".join(_encode_step(after - before) for before, after in pairwise(self.unfinished))
-        return f"{held}ottla1:{self.offset}:{self.end_offset}:{steps}"
+        return f"{holder_prefix}ottla1:{self.offset}:{self.end_offset}:{steps}"
 
     @staticmethod
     def parse(offset: int, metadata: str | None) -> Bookmark:
         """Return the bookmark of a commit. Metadata of other programs is ignored."""
-        if held := _HOLDER_PATTERN.fullmatch(metadata or ""):
-            return replace(Bookmark.parse(offset, held[2]), holder=held[1])
+        if holder_match := _HOLDER_PATTERN.fullmatch(metadata or ""):
+            return replace(Bookmark.parse(offset, holder_match[2]), holder=holder_match[1])
         match = _METADATA_PATTERN.fullmatch(metadata or "")
         if match is None or int(match[1]) != offset:
             return Bookmark(offset)
         unfinished = [offset]
-        for more, last in _STEP_PATTERN.findall(match[3]):
+        for leading_digits, final_digit in _STEP_PATTERN.findall(match[3]):
             step = 0
-            for digit in more:
+            for digit in leading_digits:
                 step = 32 * step + _CONTINUATION_DIGITS.index(digit)
-            unfinished.append(unfinished[-1] + 32 * step + _FINAL_DIGITS.index(last))
+            unfinished.append(unfinished[-1] + 32 * step + _FINAL_DIGITS.index(final_digit))
         if unfinished[-1] >= int(match[2]):
             return Bookmark(offset)
         return Bookmark(int(match[2]), tuple(unfinished))

@@ -128,7 +128,11 @@ class CommitBuffer:
         await committed.wait()
 
     async def run(self, member: Member, on_capacity: Callable[[], None]) -> None:
-        """Write commit batches until the task is cancelled or the writer fails."""
+        """Write commit batches until the task is cancelled or the writer fails.
+
+        `on_capacity` is called each time an empty batch replaces the one that is about to be
+        written.
+        """
         commit_at = self._writing_since = time.monotonic()
         while True:
             with contextlib.suppress(TimeoutError):
@@ -162,6 +166,10 @@ class CommitBuffer:
         return closed
 
     def _take_bookmarks(self, member: Member) -> dict[Partition, Bookmark]:
+        """Return the bookmarks that changed.
+
+        Those of held partitions name this member as the holder.
+        """
         bookmarks = self._scheduler.pop_changed_bookmarks()
         while self._hold_changed:
             queue = self._hold_changed.pop()

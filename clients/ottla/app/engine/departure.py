@@ -45,6 +45,7 @@ def leave_group(settings: Mapping[str, Any], member_id: str) -> None:
 
     try:
         with admin_of(settings, security_of(settings)) as admin:
+            # The link finds the group's coordinator, and `ask` sends it a request.
             link = GroupCoordinatorLink(admin.cluster, group)
             try:
                 admin.cluster.retry(f"leaving {link.subject}", attempt)

@@ -35,23 +35,27 @@ class FetchWatch:
         Only an empty poll is evidence, since a consumer with queued records may not fetch a
         partition for a long time.
         """
-        stalls, before = self._stalls, self._positions
-        if stalls.positions is before or not all(future.done() for future in self._ends.values()):
+        # `stalls.positions` is a new dictionary each time the consumer's positions are reported.
+        stalls, previous_positions = self._stalls, self._positions
+        if stalls.positions is previous_positions or not all(
+            future.done() for future in self._ends.values()
+        ):
             return
         self._positions = stalls.positions
-        ends = {
+        end_offsets = {
             (requested.topic, requested.partition): response.result().offset
             for requested, response in self._ends.items()
             if response.exception() is None
         }
         unchanged = []
         for partition, offset in self._positions.items():
-            text = None
-            if before.get(partition) == offset and partition not in stalls.paused:
+            problem = None
+            if previous_positions.get(partition) == offset and partition not in stalls.paused:
                 unchanged.append(TopicPartition(*partition))
-                if partition not in ends or ends[partition] > offset:
-                    text = f"it cannot fetch {partition[0]}-{partition[1]}; see its leader's log"
-            stalls.note(partition, text)
+                if partition not in end_offsets or end_offsets[partition] > offset:
+                    problem = f"it cannot fetch {partition[0]}-{partition[1]}; see its leader's log"
+            # A text reports a problem of the partition, and None clears it.
+            stalls.note(partition, problem)
         self._ends = {}
         if unchanged:
             latest: OffsetSpec = OffsetSpec.latest()  # type: ignore[no-untyped-call]

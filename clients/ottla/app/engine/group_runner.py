@@ -84,6 +84,10 @@ class GroupRunner:
         self._last_failure: str | None = None
 
     async def start(self) -> None:
+        """Open the first session, and wait briefly for it to join.
+
+        Raises OttlaError if it fails.
+        """
         session = await self._open()
         opened_at = prepared_at = time.monotonic()
         while not session.has_joined and time.monotonic() < prepared_at + _JOIN_SECONDS:
@@ -91,6 +95,7 @@ class GroupRunner:
                 prepared_at = time.monotonic()
             await asyncio.wait([session.failure], timeout=0.01)
             if session.failure.done():
+                # A damaged batch does not fail the start. `_supervise` opens a new session.
                 if isinstance(error := session.failure.result(), DamagedBatch):
                     break
                 raise OttlaError(
@@ -112,6 +117,7 @@ class GroupRunner:
     def problem(self) -> str | None:
         task, session = self._task, self._session
         if task is None or task.done():
+            # `NeedsRestart` is a text that marks a problem which only a restart solves.
             return NeedsRestart("it does not run")
         if time.monotonic() < self._recurring_until:
             return self._recurring_problem
@@ -120,6 +126,7 @@ class GroupRunner:
         return session.problem() or (None if session.has_joined else self._last_failure)
 
     async def _open(self) -> Session:
+        """Return a new session. An error while it opens is stored in `session.failure`."""
         session = Session(self._listener, self._services, self._caller, self._transactional_id)
         self._session = session
         try:
@@ -134,6 +141,7 @@ class GroupRunner:
             await session.close()
 
     async def _supervise(self, session: Session) -> None:
+        """Replace the session each time it fails, until the task is cancelled."""
         backoff = Backoff(first_ms=100, max_ms=_BACKOFF_MS_MAX)
         try:
             while True:
@@ -141,6 +149,7 @@ class GroupRunner:
                 self._report_failure(error := await asyncio.shield(session.failure))
                 if time.monotonic() - opened_at > _BACKOFF_MS_MAX / 1000:
                     backoff.reset()
+                # Let the calls in progress end, for at most `STUCK_SECONDS`.
                 await session.finish(STUCK_SECONDS)
                 await self._close()
                 if isinstance(error, BrokersMoved):

@@ -44,6 +44,7 @@ def holder_name(member_id: str) -> str:
 
 
 def bookmark_of(committed: TopicPartition) -> Bookmark:
+    """Return the bookmark in a committed offset that the consumer has fetched."""
     try:
         return Bookmark.parse(max(committed.offset, 0), committed.metadata)
     except UnicodeDecodeError:  # the metadata of another program
@@ -59,6 +60,7 @@ class HeldPartitions:
     def __init__(
         self, admin: AdminClient, consumer: Consumer, group: str, wait_seconds_max: float
     ) -> None:
+        # The monotonic time at which each partition began to wait.
         self.since: dict[Partition, float] = {}
         self._admin = admin
         self._consumer = consumer
@@ -66,6 +68,7 @@ class HeldPartitions:
         self._wait_seconds_max = wait_seconds_max
         self._description: Future[Any] | None = None
         self._checked_at = 0.0
+        # For each released partition, the offset below which the holder has finished all records.
         self._finished_below: dict[Partition, int] = {}
 
     def add(self, partition: Partition) -> None:
@@ -81,19 +84,19 @@ class HeldPartitions:
         if not self.since or time.monotonic() - self._checked_at < _RELEASE_CHECK_INTERVAL_SECONDS:
             return {}
         members = self._members()  # read first, since a holder commits before it leaves
-        free = {}
+        released = {}
         with contextlib.suppress(KafkaException):
-            wanted = [TopicPartition(*held) for held in self.since]
-            for committed in self._consumer.committed(wanted, _REQUEST_SECONDS):
+            waiting_partitions = [TopicPartition(*held) for held in self.since]
+            for committed in self._consumer.committed(waiting_partitions, _REQUEST_SECONDS):
                 partition, bookmark = (committed.topic, committed.partition), bookmark_of(committed)
                 is_held = bookmark.holder and (members is None or bookmark.holder in members)
                 is_overdue = time.monotonic() - self.since[partition] > self._wait_seconds_max
                 if committed.error is None and (is_overdue or not is_held):
                     del self.since[partition]
-                    free[partition] = bookmark
+                    released[partition] = bookmark
                     self._finished_below[partition] = bookmark.offset
         self._checked_at = time.monotonic()
-        return free
+        return released
 
     def unfinished(self, partition: Partition, records: list[Message]) -> list[Message]:
         """Return the records that the holder has not finished.

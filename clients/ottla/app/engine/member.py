@@ -48,7 +48,7 @@ FETCH_RECORDS_MAX: Final = 8_000
 _POLL_SECONDS: Final = 0.01
 """The time-out of one poll, which is also the longest wait of a job."""
 _UNPOLLED_SECONDS_MAX: Final = 1.0
-"""How long the thread stops polling when the listener has no room for more records.
+"""How long the thread stops polling when the listener cannot accept more records.
 
 After this time it pauses all partitions and polls again. It does not pause at once, because pausing
 discards prefetched records.
@@ -58,6 +58,7 @@ _POSITION_REPORT_SECONDS: Final = 0.5
 _PROBE_SECONDS: Final = 4.0
 _FAILED_PROBES_MAX: Final = 3
 _BLOCKED_SECONDS: Final = _FAILED_PROBES_MAX * _PROBE_SECONDS
+"""The member's thread counts as blocked after this long without activity."""
 _JOB_WAIT_AFTER_CLOSE_SECONDS: Final = 0.5
 """How long a caller may still wait for its job after `close`."""
 _IDLE_TOPIC_ID_CHECK_SECONDS: Final = 2.0
@@ -72,6 +73,7 @@ _REFUSAL_ERRORS: Final = (
     KafkaError.GROUP_MAX_SIZE_REACHED,
     KafkaError._AUTO_OFFSET_RESET,
 )
+"""The errors that mean missing permissions, unsuitable settings or a full group."""
 _NON_RETRIABLE_ERRORS: Final = (
     *_REFUSAL_ERRORS,
     KafkaError._FATAL,
@@ -111,7 +113,10 @@ class BrokersMoved(OttlaError):
 
 
 class Owner(Protocol):
-    """Receives the events of a member, in their order, on the loop."""
+    """Receives the events of a member, in their order, on the event loop.
+
+    The session implements it.
+    """
 
     def on_assigned(self, bookmarks: dict[Partition, Bookmark]) -> None: ...
     def on_records(self, fetched: list[tuple[Partition, list[Message]]]) -> None: ...
@@ -136,6 +141,7 @@ class Member:
         settings = connection.consumer(listener.group)
         self.closed: Future[None] = Future()
         self.closed.set_running_or_notify_cancel()
+        # True until the member has looked up its topics and subscribed to them.
         self.is_preparing = True
         self.has_joined = False
         """Whether the group has responded, or the listener has no topic to subscribe to."""
@@ -148,6 +154,7 @@ class Member:
         self.failed_probes = 0
         """The number of consecutive requests to which no broker responded while no records arrived.
         """
+        # The longest time for which this member may make the next owner of a partition wait.
         self.hold_seconds_max = float(settings.get("max.poll.interval.ms", 300_000)) / 1000
         if instance := settings.get("group.instance.id"):  # each listener is a separate member
             settings["group.instance.id"] = f"{instance}-{(*listener.topics, listener.name)[0]}"
@@ -162,6 +169,7 @@ class Member:
             max(float(settings["topic.metadata.refresh.interval.ms"]) / 1000, 0) or 5.0
         )
         self._may_create = str(settings[_AUTO_CREATE_TOPICS_SETTING]).lower() in ("true", "1")
+        # `Stalls` collects the reasons why the consumer makes no progress, for the health check.
         self._stalls = Stalls(settings)
         self._consumer = Consumer({**settings, _AUTO_CREATE_TOPICS_SETTING: False})
         self._admin = AdminClient({**connection.common(), _AUTO_CREATE_TOPICS_SETTING: False})
@@ -205,12 +213,12 @@ class Member:
     def problem(self) -> str | None:
         """Return why the member cannot join or fetch, or None. Any thread may call this method."""
         silent_seconds = time.monotonic() - self._stalls.active_at
-        silent = f"its consumer has not responded for {silent_seconds:.0f} s"
+        silence_problem = f"its consumer has not responded for {silent_seconds:.0f} s"
         if silent_seconds > FROZEN_SECONDS:
-            return NeedsRestart(f"{silent}; restart the process")
+            return NeedsRestart(f"{silence_problem}; restart the process")
         if self.failed_probes >= _FAILED_PROBES_MAX:
             return f"no broker responds at {self._connection.bootstrap}"
-        return silent if silent_seconds > STALL_SECONDS else self._stalls.problem()
+        return silence_problem if silent_seconds > STALL_SECONDS else self._stalls.problem()
 
     async def watch_addresses(self) -> None:
         """Raise BrokersMoved if the consumer is blocked, and knows no broker's current address.
@@ -287,6 +295,7 @@ class Member:
                 raise KafkaException(result.error)
 
     def _verify_topics(self, age_seconds_max: float = 0.0) -> None:
+        """Raise TopicReplaced if a subscribed topic was deleted or created again."""
         self._topic_watch.verify(self._topics, age_seconds_max)
 
     def _check_membership(self) -> None:
@@ -317,6 +326,7 @@ class Member:
         return value
 
     def _serve_jobs(self, wait_seconds: float = 0.0) -> None:
+        """Run all queued jobs, after waiting up to `wait_seconds` for the first one."""
         with contextlib.suppress(Empty):
             self._jobs.get(timeout=wait_seconds)()
             while True:
@@ -368,6 +378,10 @@ class Member:
         raise MembershipLost
 
     def _prepare(self) -> None:
+        """Subscribe.
+
+        At the listener's first start, also record end offsets and create missing topics.
+        """
         names = self._topic_watch.names()
         if not self._start_positions.is_prepared:
             self._start_positions.record_end_offsets(self._admin, self._consumer, names)
@@ -387,22 +401,25 @@ class Member:
             self._consumer.subscribe(self._topics, self._on_assign, self._on_revoke, self._on_lost)
 
     def _poll_until_closed(self) -> None:
-        polled_at = positions_at = matched_at = time.monotonic()
+        polled_at = positions_reported_at = patterns_matched_at = time.monotonic()
         while not (self._is_closing or self._is_lost):
             self._verify_topics(_IDLE_TOPIC_ID_CHECK_SECONDS)
-            if self._has_patterns and time.monotonic() - matched_at > self._refresh_seconds:
+            if (
+                self._has_patterns
+                and time.monotonic() - patterns_matched_at > self._refresh_seconds
+            ):
                 with contextlib.suppress(KafkaException):
                     self._subscribe(self._topic_watch.names())
-                matched_at = time.monotonic()
-            if free := self._held.pop_released():
-                self._notify_owner(self._owner.on_assigned, free)
-            if time.monotonic() - positions_at > _POSITION_REPORT_SECONDS:
+                patterns_matched_at = time.monotonic()
+            if released_bookmarks := self._held.pop_released():
+                self._notify_owner(self._owner.on_assigned, released_bookmarks)
+            if time.monotonic() - positions_reported_at > _POSITION_REPORT_SECONDS:
                 if self._assigned:
                     self._report_positions()
                 is_standby = self._is_standby()
                 self.has_joined |= is_standby
                 self._stalls.expects_assignment = bool(self._topics) and not is_standby
-                positions_at = time.monotonic()
+                positions_reported_at = time.monotonic()
             self._serve_jobs(_POLL_SECONDS if self._fetch_exclusions is None else 0.0)
             if self._fetch_exclusions is not None:
                 self._pause(self._assigned & self._fetch_exclusions)
@@ -419,7 +436,8 @@ class Member:
         """
         if self._assigned or self._is_classic:
             return False
-        metadata: Any = self._consumer.consumer_group_metadata()  # b"CGMDv2:", the epoch, …
+        # The bytes begin with b"CGMDv2:", followed by the member epoch in four bytes.
+        metadata: Any = self._consumer.consumer_group_metadata()
         return int.from_bytes(metadata[7:11], sys.byteorder, signed=True) > 0
 
     def _report_positions(self) -> None:
@@ -429,13 +447,14 @@ class Member:
         positions = {(position.topic, position.partition): position.offset for position in offsets}
         self._notify_owner(self._owner.on_positions, positions)
 
-    def _pause(self, wanted: set[Partition]) -> None:
-        wanted = wanted | self._held.since.keys()
-        if added := wanted - self._paused:
+    def _pause(self, partitions: set[Partition]) -> None:
+        """Pause exactly the given partitions and the held ones, and resume all others."""
+        partitions = partitions | self._held.since.keys()
+        if added := partitions - self._paused:
             self._consumer.pause([TopicPartition(*partition) for partition in added])
-        if removed := self._paused - wanted:
+        if removed := self._paused - partitions:
             self._consumer.resume([TopicPartition(*partition) for partition in removed])
-        self._paused = self._stalls.paused = wanted
+        self._paused = self._stalls.paused = partitions
 
     def _poll(self) -> None:
         self._revoked_in_poll.clear()
@@ -502,6 +521,7 @@ class Member:
         ]
 
     def _is_record(self, message: Message) -> bool:
+        """Return whether a polled message is a record. An error event is logged or raised."""
         if (error := message.error()) is None:
             return True
         if error.fatal() or error.code() == KafkaError._FATAL or error.code() in _REFUSAL_ERRORS:
@@ -563,20 +583,21 @@ class Member:
                     raise TopicReplaced(entry.topic)
                 raise KafkaException(entry.error)
         if self._start_positions.is_latest and (
-            new := [entry for entry in offsets if entry.offset < 0]
+            uncommitted := [entry for entry in offsets if entry.offset < 0]
         ):
-            for entry in new:
+            for entry in uncommitted:
                 partition = (entry.topic, entry.partition)
                 entry.offset = self._start_positions.offset(
                     partition, self._topic_watch.ids.get(entry.topic)
                 )
-            self._commit(new)  # otherwise the next owner would begin at a later end offset
-        if (starts := self._start_positions.start_offsets) is not None:
+            self._commit(uncommitted)  # otherwise the next owner would begin at a later end offset
+        if (test_start_offsets := self._start_positions.start_offsets) is not None:
             for entry in offsets:
-                entry.offset = starts.clamp(entry.topic, entry.partition, entry.offset)
+                entry.offset = test_start_offsets.clamp(entry.topic, entry.partition, entry.offset)
         return offsets
 
     def _on_revoke(self, _: Consumer, partitions: list[TopicPartition]) -> None:
+        """Block the rebalance, and keep serving jobs, until the owner releases the partitions."""
         if self._is_closing or self._is_lost:
             return
         revoked = [(revocation.topic, revocation.partition) for revocation in partitions]
@@ -588,7 +609,7 @@ class Member:
         for partition in revoked:
             self._held.remove(partition)
         self._revoked_in_poll.update(revoked)
-        # Librdkafka would keep revoked partitions paused.
+        # librdkafka would otherwise keep the revoked partitions paused.
         self._pause(self._paused & self._assigned)
 
     def _on_lost(self, _: Consumer, partitions: list[TopicPartition]) -> None:

@@ -35,6 +35,7 @@ class StartPositions:
         named_topics: tuple[str, ...],
         start_offsets: StartOffsets | None = None,
     ) -> None:
+        # These offsets make a listener in a test skip the records of earlier tests.
         self.start_offsets = start_offsets
         self.is_latest = settings["auto.offset.reset"] in ("latest", "largest", "end")
         self.is_prepared = False
@@ -65,26 +66,33 @@ class StartPositions:
                     TopicPartition(topic, partition.id) for partition in description.partitions
                 ]
         committed = consumer.committed(partitions, _REQUEST_SECONDS) if partitions else []
-        last_read: dict[str, int] = {}
+        # For each topic, the highest partition index that has a committed offset.
+        highest_committed_index: dict[str, int] = {}
         for entry in committed:
             if entry.error is not None:
                 raise KafkaException(entry.error)
             if entry.offset >= 0:
-                last_read[entry.topic] = max(entry.partition, last_read.get(entry.topic, 0))
+                highest_committed_index[entry.topic] = max(
+                    entry.partition, highest_committed_index.get(entry.topic, 0)
+                )
         # Partitions that were added while the group did not run must be read from their beginning,
         # so they get no end offset. A partition counts as added if its index is above the highest
         # index with a committed offset in its topic. If any topic that only a pattern matches has
         # committed offsets, the other such topics count as added too.
-        if last_read.keys() - self._named_topics:
-            last_read = dict.fromkeys(set(topics).difference(self._named_topics), -1) | last_read
-        wanted = {
+        if highest_committed_index.keys() - self._named_topics:
+            highest_committed_index = (
+                dict.fromkeys(set(topics).difference(self._named_topics), -1)
+                | highest_committed_index
+            )
+        offset_specs = {
             TopicPartition(entry.topic, entry.partition): OffsetSpec.latest()  # type: ignore[no-untyped-call]
             for entry in committed
-            if entry.offset < 0 and entry.partition <= last_read.get(entry.topic, entry.partition)
+            if entry.offset < 0
+            and entry.partition <= highest_committed_index.get(entry.topic, entry.partition)
         }
-        if wanted:
+        if offset_specs:
             ends = admin.list_offsets(
-                wanted, isolation_level=self._isolation, request_timeout=_REQUEST_SECONDS
+                offset_specs, isolation_level=self._isolation, request_timeout=_REQUEST_SECONDS
             )
             self._ends = {(p.topic, p.partition): end.result().offset for p, end in ends.items()}
 

@@ -35,6 +35,7 @@ OrderKey: TypeAlias = bytes | int
 _OFFSETS_ALWAYS_FITTING_BOOKMARK: Final = 256
 """A bookmark's metadata can list at least this many offsets, however far apart they are."""
 _SCAN_RECORDS_MIN: Final = 64
+"""The fewest fresh records that one search for unlocked keys asks for."""
 
 
 class FetchedRecord(Protocol):
@@ -73,6 +74,7 @@ class PartitionQueue(Generic[R]):
     ) -> None:
         self.partition = partition
         self.order_key = _same_key if is_serial else _order_key
+        # A record is *held* from its arrival until it is finished.
         self.held_records = 0
         self.last_offset: int | None = None
         """The offset of the last record that was added."""
@@ -81,6 +83,7 @@ class PartitionQueue(Generic[R]):
 
         If it is None, all these records are fresh or in the run of the fast path.
         """
+        # Every record below this offset is finished, unless it is in `_tracked_offsets`.
         self._end_offset = bookmark.end_offset
         self._inherited_offsets = deque(bookmark.unfinished)
         """The offsets that the previous owner left unfinished, and that have not arrived yet."""
@@ -103,6 +106,7 @@ class PartitionQueue(Generic[R]):
 
         At that time, the records up to the offset (inclusive) have waited long enough for a batch.
         """
+        # The records up to this offset (inclusive) have waited long enough for a full batch.
         self._due_offset = -1
 
     @property
@@ -121,10 +125,12 @@ class PartitionQueue(Generic[R]):
         return any(key in self._parked for key in run.keys)
 
     def bookmark(self) -> Bookmark:
+        """Return the progress to commit."""
         end = self._end_offset
         return Bookmark(end, tuple(sorted(filter(end.__gt__, self._tracked_offsets))))
 
     def add(self, records: list[R]) -> None:
+        """Append fetched records, except those that the previous owner has finished."""
         first = records[0].offset()
         if self.last_offset is None and first < self.bookmark().offset:
             # The first record lies below the committed offset, so the consumer has reset an offset
@@ -180,22 +186,24 @@ class PartitionQueue(Generic[R]):
             or not (self._ready_heap or self._fresh_records)
         ):
             return False
-        oldest = self._ready_heap[0][0] if self._ready_heap else self._fresh_records[0].offset()
-        waiting = len(self._fresh_records) + sum(map(len, self._parked.values()))
-        return oldest > self._due_offset and waiting < size
+        oldest_offset = (
+            self._ready_heap[0][0] if self._ready_heap else self._fresh_records[0].offset()
+        )
+        waiting_count = len(self._fresh_records) + sum(map(len, self._parked.values()))
+        return oldest_offset > self._due_offset and waiting_count < size
 
     def settle(self, run: Run[R], finished: int, kept: int) -> None:
         """Finish the first `finished` records of the run, and keep the next `kept` records in it.
 
         The remaining records return to the queue.
         """
-        done, rest = run.records[:finished], run.records[finished + kept :]
+        done, returned_records = run.records[:finished], run.records[finished + kept :]
         run.records = run.records[finished : finished + kept]
         if done:
             self._end_offset = max(self._end_offset, done[-1].offset() + 1)
             self._update_held_totals(done, -1)
         if run is self._fast_path_run:
-            self._fresh_records[:0] = rest
+            self._fresh_records[:0] = returned_records
             self._fast_path_run = run if kept else None
             return
         offsets = [record.offset() for record in done]
@@ -203,12 +211,12 @@ class PartitionQueue(Generic[R]):
         if self._run_sizes:
             for offset in offsets:
                 self._run_sizes.pop(offset, None)
-        for record in reversed(rest):
+        for record in reversed(returned_records):
             self._parked.setdefault(self.order_key(record), deque()).appendleft(record)
-        freed = run.keys.difference(map(self.order_key, run.records))
-        run.keys -= freed
-        self._locked_keys -= freed
-        for key in self._parked.keys() & freed:
+        unlocked_keys = run.keys.difference(map(self.order_key, run.records))
+        run.keys -= unlocked_keys
+        self._locked_keys -= unlocked_keys
+        for key in self._parked.keys() & unlocked_keys:
             heappush(self._ready_heap, (self._parked[key][0].offset(), key))
 
     def split(self, run: Run[R]) -> None:
@@ -226,7 +234,7 @@ class PartitionQueue(Generic[R]):
             while self._inherited_offsets and self._inherited_offsets[0] < offset:
                 self._tracked_offsets.discard(
                     self._inherited_offsets.popleft()
-                )  # compacted or deleted
+                )  # the record was compacted away or deleted
             if offset >= self._end_offset:
                 return records[index:]
             if self._inherited_offsets and self._inherited_offsets[0] == offset:
@@ -255,11 +263,12 @@ class PartitionQueue(Generic[R]):
         return size
 
     def _add_fresh_records(self, run: Run[R], size: int) -> None:
+        """Fill the run up to `size` with fresh records, and park those whose key is locked."""
         while len(run.records) < size and (
-            fitting := self._count_fitting_bookmark(max(size, _SCAN_RECORDS_MIN))
+            fitting_count := self._count_fitting_bookmark(max(size, _SCAN_RECORDS_MIN))
         ):
             examined = 0
-            for record in self._fresh_records[:fitting]:
+            for record in self._fresh_records[:fitting_count]:
                 examined += 1
                 self._tracked_offsets.add(record.offset())
                 key = self.order_key(record)
@@ -296,6 +305,7 @@ class PartitionQueue(Generic[R]):
             self._tracked_offsets.update([record.offset() for record in run.records])
 
     def _update_held_totals(self, records: list[R], sign: int) -> None:
+        """Add the records to the held totals if `sign` is 1, or subtract them if it is -1."""
         self.held_records += sign * len(records)
         if self._tracked_offsets:
             self._held_bytes = self.held_bytes() + sign * sum(map(len, records))

@@ -29,6 +29,7 @@ A higher limit is slower, since waiting records leave the CPU's cache.
 """
 AHEAD_BYTES_MAX: Final = 32 * 2**20
 BLOCKED_PARTITION_BYTES_MAX: Final = 16 * 2**20
+"""A partition in which no record may start is paused once it holds this many bytes."""
 HELD_RECORDS_MAX: Final = 200_000
 HELD_BYTES_MAX: Final = 256 * 2**20
 
@@ -40,8 +41,10 @@ class Scheduler(Generic[R]):
         self._queues: dict[Partition, PartitionQueue[R]] = {}
         self._ready_queues: OrderedDict[PartitionQueue[R], None] = OrderedDict()
         """The queues that may have a record to start."""
+        # The queues whose bookmarks have changed since `pop_changed_bookmarks`.
         self._changed: set[PartitionQueue[R]] = set()
         self._paused: set[Partition] = set()
+        # A heap of (due time in ms, sequence number that breaks ties, run).
         self._retries: list[tuple[float, int, Run[R]]] = []
         self._sequence = count()
         self._is_serial = False
@@ -93,6 +96,7 @@ class Scheduler(Generic[R]):
             return
         first, last = records[0].offset(), records[-1].offset()
         is_repeated = queue.last_offset is not None and first <= queue.last_offset
+        # Ascending offsets span at least as many positions as there are records.
         if is_repeated or last - first < len(records) - 1:
             raise OttlaError(
                 f"the offsets of topic {partition[0]}, partition {partition[1]} went backwards: "
@@ -170,20 +174,24 @@ class Scheduler(Generic[R]):
 
     def plan_fetch(self) -> frozenset[Partition] | None:
         """Return the partitions to leave out of the next fetch, or None if a limit forbids it."""
-        holding = [queue for queue in self._queues.values() if queue.held_records]
-        self._paused = {queue.partition for queue in holding if self._must_pause(queue)}
-        ahead = [
+        nonempty_queues = [queue for queue in self._queues.values() if queue.held_records]
+        self._paused = {queue.partition for queue in nonempty_queues if self._must_pause(queue)}
+        runnable_queues = [
             queue
-            for queue in holding
+            for queue in nonempty_queues
             if queue in self._ready_queues and queue.partition not in self._paused
         ]
-        fresh = [queue.fresh_records for queue in ahead if queue.fresh_records >= self._batch_size]
+        fresh_counts = [
+            queue.fresh_records
+            for queue in runnable_queues
+            if queue.fresh_records >= self._batch_size
+        ]
         # The byte limits come last, since a queue may have to sum its records' sizes.
         has_capacity = (
-            sum(fresh) < AHEAD_RECORDS_MAX
-            and sum(queue.held_records for queue in holding) < HELD_RECORDS_MAX
-            and sum(queue.held_bytes() for queue in ahead) < AHEAD_BYTES_MAX
-            and sum(queue.held_bytes() for queue in holding) < HELD_BYTES_MAX
+            sum(fresh_counts) < AHEAD_RECORDS_MAX
+            and sum(queue.held_records for queue in nonempty_queues) < HELD_RECORDS_MAX
+            and sum(queue.held_bytes() for queue in runnable_queues) < AHEAD_BYTES_MAX
+            and sum(queue.held_bytes() for queue in nonempty_queues) < HELD_BYTES_MAX
         )
         return frozenset(self._paused) if has_capacity else None
 

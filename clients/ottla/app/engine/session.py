@@ -59,6 +59,7 @@ class Session:
     def __init__(
         self, listener: Listener, services: Services, caller: Caller, transactional_id: str
     ) -> None:
+        # The result of this future is the first error, which ends the session.
         self.failure: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
         self._listener = listener
         self._services = services
@@ -70,6 +71,7 @@ class Session:
         )
         self._member: Member | None = None
         self._tasks: set[asyncio.Task[None]] = set()
+        # The partitions that the requested fetch omits, or None if no fetch is requested.
         self._pending_fetch_exclusions: frozenset[Partition] | None = None
         self._unplanned_records = 0
         self._is_ending = False
@@ -84,17 +86,21 @@ class Session:
         return self._member is not None and self._member.is_preparing
 
     def problem(self) -> str | None:
+        """Return why the listener is unhealthy, or None."""
         if self._workers.hanging is not None:
             return self._workers.hanging
         if self._member is not None and (problem := self._member.problem()):
             return problem
-        if self._member is not None and (held := self._member.overdue_handovers(HANDOVER_SECONDS)):
+        if self._member is not None and (
+            overdue_partitions := self._member.overdue_handovers(HANDOVER_SECONDS)
+        ):
             return (
-                f"the handover of {_format_partitions(held)} has waited over "
+                f"the handover of {_format_partitions(overdue_partitions)} has waited over "
                 f"{HANDOVER_SECONDS:g} s for a call in the previous owner"
             )
         if self._buffer.writing_seconds < STUCK_SECONDS:
             return None
+        # `trouble` is the reason why the writer is repeating a write.
         return self._writer.trouble or "the cluster does not acknowledge records or offsets"
 
     async def open(self, start_positions: StartPositions) -> None:
@@ -126,8 +132,8 @@ class Session:
         self._end_holds()
         commit = self._spawn(self._buffer.commit())
         seconds = max(deadline - asyncio.get_running_loop().time(), _CLOSE_SECONDS)
-        ends: list[asyncio.Future[Any]] = [commit, self.failure]
-        await asyncio.wait(ends, timeout=seconds, return_when="FIRST_COMPLETED")
+        awaited: list[asyncio.Future[Any]] = [commit, self.failure]
+        await asyncio.wait(awaited, timeout=seconds, return_when="FIRST_COMPLETED")
         if not commit.done():
             logger.warning("listener %s: the last commit failed; records will be repeated", name)
         return is_finished and commit.done()
@@ -139,11 +145,11 @@ class Session:
         for task in self._tasks:
             task.cancel()
         self._workers.close()
-        ends = [*self._tasks, self._buffer.close()]
+        awaited = [*self._tasks, self._buffer.close()]
         if self._member is not None:
             self._member.close()
-            ends.append(asyncio.wrap_future(self._member.closed))
-        await asyncio.wait(ends, timeout=_CLOSE_SECONDS)
+            awaited.append(asyncio.wrap_future(self._member.closed))
+        await asyncio.wait(awaited, timeout=_CLOSE_SECONDS)
 
     async def leave_through_bootstrap(self) -> None:
         """Leave the group after `close`, if the brokers have moved."""
@@ -169,6 +175,7 @@ class Session:
         self._workers.wake()
 
     def on_positions(self, positions: dict[Partition, int]) -> None:
+        """Advance the bookmarks past offsets without records, such as transaction markers."""
         for partition, offset in positions.items():
             self._scheduler.skip_to(partition, offset)
 
@@ -223,6 +230,9 @@ class Session:
             await asyncio.sleep(_TICK_SECONDS)
 
     def _on_progress(self, records: int) -> None:
+        """Count finished records, and plan a fetch after enough of them. 0 means that the workers
+        are idle.
+        """
         self._unplanned_records += records
         if self._pending_fetch_exclusions is None and (
             not records or self._unplanned_records >= _RECORDS_PER_FETCH_PLAN
@@ -230,6 +240,7 @@ class Session:
             self._plan_fetch()
 
     def _plan_fetch(self) -> None:
+        """Ask the member for more records, if the scheduler can accept them."""
         self._unplanned_records = 0
         if self._member is None or self._is_ending:
             return
@@ -239,6 +250,7 @@ class Session:
             self._member.fetch(left_out)
 
     def _stop_scheduling(self) -> None:
+        """Revoke all partitions in the scheduler, so that no further call starts."""
         self._is_ending = True
         self._scheduler.revoke(self._scheduler.partitions)
 

@@ -62,7 +62,7 @@ class TopicWatch:
         """
         if time.monotonic() - self._requested_at < age_seconds_max:
             return
-        self._admin.poll(0)  # forwards the log, and refreshes the token
+        self._admin.poll(0)  # serves the client's callbacks for logging and for OAuth tokens
         self._read_responses()
         if topics and not self._responses:
             self._requested_at = time.monotonic()

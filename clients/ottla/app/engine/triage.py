@@ -51,6 +51,9 @@ class Triage(Generic[R]):
     `report` receives each failure once, with the delay that follows it. If the delay is None,
     `report` must write the dead letter. If the delay is infinite, the record waits for the end of
     an outage.
+
+    `admission` decides whether calls may start, and has one circuit breaker for each handler.
+    `handler_of` returns the index of a record's handler.
     """
 
     def __init__(
@@ -64,6 +67,7 @@ class Triage(Generic[R]):
         self._scheduler = scheduler
         self._handler_of = handler_of
         self._report = report
+        # The held records, oldest first, each with its failures, last error and handler's breaker.
         self._held: deque[tuple[Run[R], FailureHistory, BaseException, Breaker]] = deque()
         self._waiting = [(deque[Run[R]](), deque[Run[R]]()) for _ in admission.breakers]
         """For each handler, the runs that have never failed, and those that have."""
@@ -96,6 +100,10 @@ class Triage(Generic[R]):
         return None
 
     def on_end(self, run: Run[R], succeeded: Container[int], now: float) -> None:
+        """Report the end of a run.
+
+        `succeeded` has the indexes of the handlers with a successful call.
+        """
         self._admission.on_end(succeeded, run.started_at, now)
         self._apply_breaker_states(now)
 
@@ -116,6 +124,8 @@ class Triage(Generic[R]):
             now,
             blocks_others=self._blocks_probes(handler, run),
         )
+        # The outcome is a retry delay, None for a dead letter, or the handler's breaker if the
+        # decision has to wait for other calls.
         if outcome is None and run.queue.has_records_blocked_by(run):
             self._unblocked_key = key
         if isinstance(outcome, Breaker):
@@ -137,7 +147,10 @@ class Triage(Generic[R]):
             else:
                 self._resolve_oldest_deferred_failure(now)
         owns = self._scheduler.owns
-        self._waiting = [(deque(filter(owns, a)), deque(filter(owns, b))) for a, b in self._waiting]
+        self._waiting = [
+            (deque(filter(owns, untried)), deque(filter(owns, failed)))
+            for untried, failed in self._waiting
+        ]
         if not self._scheduler.held_records:
             self._admission.end_outages(now)
 
@@ -146,6 +159,10 @@ class Triage(Generic[R]):
         self._apply_breaker_states(now)
 
     def _next_run_in_outage(self, now: float) -> tuple[int | None, Run[R] | None]:
+        """Return a handler's index and a run of one record, or (None, None) if none may start.
+
+        The run is either a probe, or belongs to a handler without an outage.
+        """
         breakers = self._admission.breakers
         for _ in range(_SET_ASIDE_RECORDS_MAX):
             if (run := self._scheduler.take(1, 1000 * now)) is None:
@@ -162,6 +179,7 @@ class Triage(Generic[R]):
             if _key_of(run) == self._unblocked_key and breakers[handler].admits(now):
                 self._unblocked_key = None
                 return handler, run
+            # Index 0 has the untried runs, and index 1 has the failed ones.
             self._waiting[handler][run.attempt > 1].append(run)
         for handler, (untried, failed) in enumerate(self._waiting):
             if not (breaker := breakers[handler]).admits(now):
@@ -178,6 +196,7 @@ class Triage(Generic[R]):
             if failed:
                 return handler, failed.popleft()
             if run is None:
+                # No record is left to probe with, so the outage ends.
                 breaker.close(now)
         return None, None
 
@@ -216,12 +235,16 @@ class Triage(Generic[R]):
         )
 
     def _apply_breaker_states(self, now: float) -> None:
+        """Release the waiting runs of closed breakers, and resolve the held records that can be
+        decided.
+        """
         for breaker, (untried, failed) in zip(self._admission.breakers, self._waiting, strict=True):
             while not breaker.is_open and (runs := failed or untried):
                 self._scheduler.put_back(runs.popleft())
         while self._held:
             _, history, _, breaker = self._held[0]
             if (
+                # None means that it is still unknown whether the record is to blame.
                 breaker.is_at_fault(history) is None
                 and now < history.failed_at + _DEAD_LETTER_WAIT_SECONDS_MAX
             ):
@@ -229,6 +252,9 @@ class Triage(Generic[R]):
             self._resolve_oldest_deferred_failure(now)
 
     def _resolve_oldest_deferred_failure(self, now: float) -> None:
+        """Retry the oldest held record if an outage explains its failure, or else make it a dead
+        letter.
+        """
         run, history, error, breaker = self._held.popleft()
         self._retry_or_dead_letter(
             run, error, math.inf if breaker.is_at_fault(history) is False else None, now
@@ -237,6 +263,10 @@ class Triage(Generic[R]):
     def _retry_or_dead_letter(
         self, run: Run[R], error: BaseException, delay: float | None, now: float
     ) -> None:
+        """Report the failure.
+
+        Finish the record if `delay` is None, and schedule its retry otherwise.
+        """
         self._report(run.records[0], error, delay)
         if delay is None:
             self._scheduler.settle(run, 1)

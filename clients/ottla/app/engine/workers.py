@@ -99,8 +99,11 @@ class Workers:
         self._withdrawn: dict[Work, int] = {}
         """How many records `_interrupt` has withdrawn from each `Work`."""
         self._withdraw_lock = threading.RLock()
+        # `Admission` decides whether calls may start. They may not while the listener is paused.
         self._admission = services.admission or Admission(listener, services.observers)
         self._admission.interrupt = self._interrupt
+        # `Triage` picks the next run, and decides between a retry and a dead letter after a
+        # failure.
         self._triage = Triage(self._admission, scheduler, caller.handler_of, self._report_failure)
         scheduler.configure(
             is_serial=listener.order == "partition",
@@ -176,6 +179,7 @@ class Workers:
             self._threads.shutdown(wait=False, cancel_futures=True)
 
     def _next_run(self) -> Run[Message] | None:
+        """Return the next run, or None if no run may start at present."""
         now = time.monotonic()
         if self._turn_ends_at is None:
             self._turn_ends_at = now + RUN_SECONDS
@@ -184,6 +188,7 @@ class Workers:
             return None
         if not self._buffer.has_capacity:
             return None
+        # A CPU-bound handler gets another thread only if its newest run is overdue.
         if self._is_cpu_bound and self._active:
             newest = next(reversed(self._active.values()))
             if now - newest.started_at < _RUN_OVERDUE_AFTER_SECONDS:
@@ -194,6 +199,7 @@ class Workers:
         return run
 
     def _end_time_slice(self) -> None:
+        """Begin a new turn, and wake a worker if the last turn used up its time."""
         if time.monotonic() > (self._turn_ends_at or 0.0):
             self.wake()
         self._turn_ends_at = None
@@ -228,16 +234,22 @@ class Workers:
         self._scheduler.settle(run, work.settled, min(started, 1))
 
     def _finish_run(self, run: Run[Message], work: Work) -> None:
+        """Pass the outputs of an ended run to the commit buffer, and report its successes and its
+        failure.
+        """
         started, now = self._withdraw(run, work), time.monotonic()
+        # An error fails all records of a batch, but otherwise only the last started record.
         failed = 0 if work.error is None else started if self._listener.batch else 1
         self._buffer.add_answers(work.outputs, run.records)
         self._scheduler.settle(run, started - failed, failed)
+        # `work.settled` counts the records that `_shorten_run` has already reported as finished.
         if handled := work.settled + started - failed:
             self._adapt_run_size(handled + failed, work.seconds)
             for observer in self._services.observers:
                 observer.handled(self._listener, handled, work.seconds)
             self._on_progress(handled)
             if not self._listener.dispatches:
+                # The listener has only one handler, whose index is 0.
                 work.succeeded.add(0)
         self._triage.on_end(run, work.succeeded, now)
         if isinstance(work.error, SystemExit):
@@ -250,11 +262,13 @@ class Workers:
             self._triage.on_failure(run, work.error, now)
 
     def _report_failure(self, message: Message, error: BaseException, delay: float | None) -> None:
+        """Report a failed call. A `delay` of None means that the record becomes a dead letter."""
         report_failure(self._listener, self._services, message, error, delay)
         if delay is None:
             self._buffer.add_dead_letter(dead_letter(self._listener, message, error))
 
     def _adapt_run_size(self, records: int, seconds: float) -> None:
+        """Choose the size of the next runs from the duration of a finished run."""
         if self._listener.batch is not None:
             return
         record_seconds = seconds / records
@@ -266,5 +280,5 @@ class Workers:
             self._run_size = 1
         else:
             run_seconds = _CPU_BOUND_RUN_SECONDS if self._is_cpu_bound else RUN_SECONDS
-            fitting = int(run_seconds / max(record_seconds, 1e-9))
-            self._run_size = max(1, min(fitting, 4 * self._run_size, RUN_RECORDS_MAX))
+            records_per_run = int(run_seconds / max(record_seconds, 1e-9))
+            self._run_size = max(1, min(records_per_run, 4 * self._run_size, RUN_RECORDS_MAX))

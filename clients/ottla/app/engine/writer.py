@@ -77,16 +77,18 @@ class Writer:
         self._listener = listener
         self._services = services
         self._transactional_id = transactional_id
+        # The key is whether the producer is transactional.
         self._producers: dict[bool, BatchProducer] = {}
         self._has_transactions = False
         self._next_transaction_check_at: float | None = None
+        # False if the lists of unfinished records are omitted, since a broker rejected their size.
         self._commits_full_bookmarks = True
         self._created_topics: set[str] = set()
         self._uncommitted: dict[Partition, Bookmark] = {}
         self._failures = 0
 
     def open(self) -> None:
-        """Connect.
+        """Create the producer that the listener needs, if any.
 
         Raises ConfigError if the listener needs transactions and the cluster has none.
         """
@@ -120,12 +122,13 @@ class Writer:
                 self._deliver(batch.dead_letters, batch)
                 self._commit(member)
         self.trouble, self._failures = None, 0
+        # Count the answers of each topic, for the metrics.
         if (topic := batch.answers.plain_topic()) is not None:
-            sent = {topic: len(batch.answers)}
+            counts_by_topic = {topic: len(batch.answers)}
         else:
-            sent = Counter(map(itemgetter(0), batch.answers.envelopes))
+            counts_by_topic = Counter(map(itemgetter(0), batch.answers.envelopes))
         for observer in self._services.observers:
-            for topic, records in sent.items():
+            for topic, records in counts_by_topic.items():
                 observer.sent(topic, records)
             if batch.dead_letters:
                 observer.dead_lettered(self._listener, len(batch.dead_letters))
@@ -135,6 +138,7 @@ class Writer:
             self._producers.popitem()[1].close()
 
     def _deliver(self, outputs: Sequence[Output], batch: CommitBatch) -> None:
+        """Write outputs outside a transaction, and repeat the writes that fail."""
         parts = [outputs] if outputs else []
         while parts:
             try:
@@ -147,24 +151,28 @@ class Writer:
     def _write_in_transaction(
         self, answers: list[Sequence[Output]], batch: CommitBatch, member: Member
     ) -> None:
+        """Write the answers, dead letters and bookmarks in one transaction, and repeat it if it
+        aborts.
+        """
         parts = [part for part in (*answers, list(batch.dead_letters)) if part]
         while True:
             self._create_topics(batch)
             producer = self._producer(transactional=True)
             producer.begin()
-            written = 0
+            written_parts = 0
             try:
                 for part in parts:
                     producer.write(part)
-                    written += 1
+                    written_parts += 1
                 producer.commit(self._offsets(), member.group_metadata())
                 self._uncommitted.clear()
                 return
             except Undelivered as error:
                 producer.abort()
-                known = len(batch.dead_letters)
-                parts = self._handle_undelivered(parts, written, error, batch)
-                parts += [[letter] for letter in batch.dead_letters[known:]]
+                earlier_letter_count = len(batch.dead_letters)
+                parts = self._handle_undelivered(parts, written_parts, error, batch)
+                # Also write the dead letters that have just replaced invalid answers.
+                parts += [[letter] for letter in batch.dead_letters[earlier_letter_count:]]
             except Stalled as error:
                 self._producers.pop(True).close()
                 self._back_off(str(error))
@@ -189,8 +197,8 @@ class Writer:
     def _offsets(self) -> list[TopicPartition]:
         offsets = []
         for (topic, index), bookmark in self._uncommitted.items():
-            short = Bookmark(bookmark.offset, holder=bookmark.holder)
-            if metadata := (bookmark if self._commits_full_bookmarks else short).metadata():
+            offset_only = Bookmark(bookmark.offset, holder=bookmark.holder)
+            if metadata := (bookmark if self._commits_full_bookmarks else offset_only).metadata():
                 offsets.append(TopicPartition(topic, index, bookmark.offset, metadata))
             else:
                 offsets.append(TopicPartition(topic, index, bookmark.offset))
@@ -211,19 +219,24 @@ class Writer:
         is_record_fault = not error.codes.isdisjoint(_INVALID_RECORD_ERRORS)
         if is_record_fault and (half := len(part) // 2):
             return [*parts[:index], part[:half], part[half:], *parts[index + 1 :]]
+        # The *sources* of an output are the consumed records that caused it.
         sources = sources_of(part[0])
-        letters = [at for at, letter in enumerate(batch.dead_letters) if letter is part[0]]
-        if letters and error.codes & _TOO_LARGE and (small := smaller(part[0])) is not None:
+        letter_indexes = [at for at, letter in enumerate(batch.dead_letters) if letter is part[0]]
+        if (
+            letter_indexes
+            and error.codes & _TOO_LARGE
+            and (shortened := smaller(part[0])) is not None
+        ):
             logger.warning("shortening the dead letter of %s: %s", describe(sources[0]), error)
-            batch.dead_letters[letters[0]] = small
-            return [*parts[:index], [small], *parts[index + 1 :]]
-        if letters or not is_record_fault:
+            batch.dead_letters[letter_indexes[0]] = shortened
+            return [*parts[:index], [shortened], *parts[index + 1 :]]
+        if letter_indexes or not is_record_fault:
             self._created_topics.clear()
             self._back_off(f"{error} (for {describe(sources[0])})")
             return parts
         failure = SendError(str(error))
-        known = {id(letter[0]) for letter in batch.dead_letters}
-        for message in (source for source in sources if id(source) not in known):
+        dead_lettered_ids = {id(letter[0]) for letter in batch.dead_letters}
+        for message in (source for source in sources if id(source) not in dead_lettered_ids):
             report_failure(self._listener, self._services, message, failure, None)
             batch.dead_letters.append(dead_letter(self._listener, message, failure))
         failed_ids = set(map(id, sources))
@@ -234,12 +247,13 @@ class Writer:
         }
         batch.answers.discard(dropped_ids)
         return [
-            left
+            remaining
             for part in parts
-            if (left := [output for output in part if id(output) not in dropped_ids])
+            if (remaining := [output for output in part if id(output) not in dropped_ids])
         ]
 
     def _handle_failed_commit(self, failure: KafkaException) -> None:
+        """Raise if repeating the commit cannot help. Otherwise wait before the next attempt."""
         error = failure.args[0]
         reason = f"cannot commit offsets: {error.str()}"
         if error.code() in _MEMBERSHIP_LOST_ERRORS:
@@ -305,6 +319,7 @@ class Writer:
         )
 
     def _create_topics(self, batch: CommitBatch) -> None:
+        """Create the topics of the batch's dead letters, unless this writer already has."""
         for letter in batch.dead_letters:
             if (topic := letter[1]) not in self._created_topics:
                 source = str(sources_of(letter)[0].topic())

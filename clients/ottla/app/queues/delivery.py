@@ -64,9 +64,11 @@ class QueueContext:
 
         If the broker delivers such a record again, it is accepted without a call.
         """
+        # `Admission` decides whether calls may start, and has a circuit breaker for each handler.
         self.admission = services.admission or Admission(listener, services.observers)
         self.calls = 0
         """The number of calls in progress."""
+        # For each failed record, the attempt that this process expects next, and its failures.
         self._histories: OrderedDict[object, tuple[int, FailureHistory]] = OrderedDict()
 
     def admits(self, now: float) -> bool:
@@ -83,6 +85,7 @@ class QueueContext:
         key = job.original.topic(), progress.partition, progress.offset
         attempt, history = self._histories.pop(key, (0, FailureHistory()))
         if attempt != progress.attempt:
+            # Rebuild the count from the copy. Attempts that failed in an outage are *excused*.
             history.counted = max(0, progress.attempt - 1 - progress.excused)
         self._histories[key] = progress.attempt + 1, history
         if len(self._histories) > _FAILURE_HISTORIES_MAX:
@@ -132,8 +135,9 @@ class Delivery:
         timer = self._loop.call_later(self._limits.lock_seconds / 4, self.close)
         try:
             jobs = await self._finish_jobs_without_call()
-            suspect_count = max(2, self._limits.dead_letter_delivery_count - 2)
-            if any(job.delivery_count >= suspect_count for job in jobs):
+            # From this delivery count on, a record is suspected of crashing the process.
+            suspect_delivery_count = max(2, self._limits.dead_letter_delivery_count - 2)
+            if any(job.delivery_count >= suspect_delivery_count for job in jobs):
                 await self._run_crash_suspects(jobs)
             else:
                 await self._dispatch(jobs)
@@ -143,14 +147,16 @@ class Delivery:
     async def _finish_jobs_without_call(self) -> list[Job]:
         """Finish the jobs that need no call, and return the others."""
         skipped, failed, runnable = [], [], []
-        starts = self._context.services.start_offsets
+        start_offsets = self._context.services.start_offsets
         for job in self._jobs:
             if self._context.unconfirmed and job.identity in self._context.unconfirmed:
                 del self._context.unconfirmed[job.identity]
                 skipped.append(job)
-            elif starts is not None and job.is_before(starts):
+            # In a test, the records of earlier tests are skipped.
+            elif start_offsets is not None and job.is_before(start_offsets):
                 skipped.append(job)
             elif (
+                # `fault` is the error of a record whose headers cannot be read.
                 job.fault is not None
                 or job.delivery_count >= self._limits.dead_letter_delivery_count
             ):
@@ -174,15 +180,18 @@ class Delivery:
             await self._postpone(jobs)
             return
         async with self._context.crash_suspect_lock:
-            is_last = any(
+            is_last_delivery = any(
                 job.delivery_count + 1 >= self._limits.dead_letter_delivery_count for job in jobs
             )
-            tried = 1 if is_last else _WRITES_PER_LOOP_STEP_MAX
-            await self._postpone(jobs[tried:])
-            for job in jobs[:tried]:
+            run_count = 1 if is_last_delivery else _WRITES_PER_LOOP_STEP_MAX
+            await self._postpone(jobs[run_count:])
+            for job in jobs[:run_count]:
                 await self._dispatch([job])
 
     async def _dispatch(self, jobs: list[Job]) -> None:
+        """Start calls for the jobs as they become ready, and postpone those that cannot start in
+        time.
+        """
         # Records with fewer attempts go first, so that a record that always fails is not chosen for
         # every probe.
         waiting = deque(sorted(jobs, key=lambda job: (self._ready_at(job), job.progress.attempt)))
@@ -227,12 +236,14 @@ class Delivery:
         return self._arrived_at + min(max(0.0, wait_ms / 1000 + 0.005), self._limits.hold_seconds)
 
     async def _wait_until_ready(self, job: Job) -> bool:
+        """Wait until the job is ready. Returns False if the delivery is closing."""
         if not self._is_closing and (ready_at := self._ready_at(job)) > self._loop.time():
             async with self._interruptible_wait(ready_at):
                 await self._loop.create_future()
         return not self._is_closing
 
     async def _reserve_worker(self, job: Job) -> bool:
+        """Acquire a worker for the job. Returns False if no call may start in time."""
         context = self._context
         async with self._interruptible_wait(self._ready_at(job) + self._limits.start_seconds):
             while not (self._is_closing or context.admission.is_halted):
@@ -259,6 +270,7 @@ class Delivery:
                     self._waits.remove(wait)
 
     def _pop_batch(self, waiting: deque[Job]) -> list[Job]:
+        """Remove and return the jobs for one call. A probe has only one job."""
         batch = [waiting.popleft()]
         is_probe = self._context.admission.has_outage
         while (
@@ -272,6 +284,7 @@ class Delivery:
         return batch
 
     async def _call(self, jobs: list[Job]) -> Work:
+        """Call the handler. The returned `Work` has the call's outputs, or its error."""
         context = self._context
         work = Work([job.original for job in jobs], jobs[0].progress.attempt)
         work.is_revoked = self._is_closing
@@ -292,6 +305,7 @@ class Delivery:
     ) -> None:
         work = await call
         if work.error is None and not self._context.listener.dispatches:
+            # The listener has only one handler, whose index is 0.
             work.succeeded.add(0)
         self._context.admission.on_end(work.succeeded, started_at, time.monotonic())
         if work.error is None:
@@ -299,6 +313,7 @@ class Delivery:
         elif isinstance(work.error, SchemaPending | SystemExit):
             await self._postpone(jobs)
         elif len(jobs) > 1:
+            # A batch has failed. Run its records one by one, to find the bad one.
             for job in jobs:
                 job.progress.is_alone = True
             await self._dispatch(jobs)
@@ -306,26 +321,33 @@ class Delivery:
             await self._handle_failure(jobs[0], work.error, started_at)
 
     async def _handle_success(self, jobs: list[Job], work: Work) -> None:
+        """Write the handler's outputs, and accept the jobs.
+
+        A job whose output is refused becomes a dead letter.
+        """
         context = self._context
         for observer in context.services.observers:
             observer.handled(context.listener, len(jobs), work.seconds)
-        unrefused = {id(job.original): job for job in jobs}
+        jobs_by_record_id = {id(job.original): job for job in jobs}
         for start in range(0, len(work.outputs), _WRITES_PER_LOOP_STEP_MAX):
             outputs = work.outputs[start : start + _WRITES_PER_LOOP_STEP_MAX]
             refusals = await asyncio.gather(*map(context.writer.answer, outputs))
             for output, refusal in zip(outputs, refusals, strict=True):
                 if refusal is not None:
-                    for key in unrefused.keys() & set(map(id, sources_of(output))):
-                        await context.writer.dead_letter(unrefused.pop(key), refusal)
+                    for record_id in jobs_by_record_id.keys() & set(map(id, sources_of(output))):
+                        await context.writer.dead_letter(jobs_by_record_id.pop(record_id), refusal)
         await self._accept(jobs)
 
     async def _handle_failure(self, job: Job, error: BaseException, started_at: float) -> None:
+        """Write a dead letter or a copy for the next attempt, and accept the job."""
         context = self._context
         history = context.history_of(job)
         handler = context.caller.handler_of(job.original) or 0
         delay = context.admission.on_failure(
             handler, history, history, error, started_at, time.monotonic()
         )
+        # The result is a retry delay, None for a dead letter, or the breaker if other calls must
+        # first show who is to blame. An infinite delay means that an outage caused the failure.
         if isinstance(delay, Breaker):
             delay = None if await self._is_at_fault(history, delay) else math.inf
         if delay is None:
@@ -386,6 +408,7 @@ class Delivery:
 
 
 def _is_due(job: Job) -> bool:
+    """Return whether the job's retry delay has passed."""
     return job.progress.due_timestamp_ms <= 1000 * time.time()
 
 

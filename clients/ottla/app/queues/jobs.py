@@ -33,6 +33,7 @@ class Limits:
     """
 
     lock_seconds: float
+    """How long the broker locks a delivered record for this member."""
     deliveries_max: int
 
     @property
@@ -63,11 +64,14 @@ class Progress(msgspec.Struct):
     partition: Annotated[int, msgspec.Meta(ge=0, lt=2**31)]
     offset: _Int64
     timestamp: tuple[Literal[0, 1, 2], _Int64]
+    """The timestamp type and the time in ms, as confluent-kafka returns them."""
     attempt: Annotated[int, msgspec.Meta(ge=1)] = 1
     is_alone: bool = False
     """Whether the handler receives the record without others, because its batch has failed."""
     copied_timestamp_ms: _Int64 = 0
+    """When the copy was written, or 0 for an original record."""
     due_timestamp_ms: _Int64 = 0
+    """When the retry delay ends, or 0 if there is no delay."""
     excused: Annotated[int, msgspec.Meta(ge=0)] = 0
     """How many attempts failed in an outage, and do not count."""
 
@@ -115,6 +119,7 @@ class Job:
         )
 
     def shares_batch_with(self, other: Job) -> bool:
+        """Return whether one call of a batch handler may receive both jobs."""
         progress, other_progress = self.progress, other.progress
         return (
             not (progress.is_alone or other_progress.is_alone)

@@ -79,6 +79,7 @@ class Member:
             "group.id": group.name,
             "share.acknowledgement.mode": "explicit",
         }
+        # `Stalls` collects the reasons why the consumer makes no progress, for the health check.
         self.stalls = Stalls(self._settings)
         self.stalls.expects_assignment = True
         self._settings["logger"] = _FetchLog(self._settings["logger"], self.stalls)
@@ -135,6 +136,7 @@ class Member:
             for partition, error in results.items()
             if error is None
         }
+        # A job's identity begins with its topic and partition.
         return [job for job in jobs if job.identity[:2] not in confirmed]
 
     def _leave(self) -> None:

@@ -71,8 +71,8 @@ def prepare(listener: Listener, connection: Connection) -> tuple[ShareGroup, Sha
     name, retry_name = listener.group, f"{listener.group}.retry"
     if _OFFSET_RESET_SETTING not in _describe_settings(admin, "group", name):
         raise ConfigError("the cluster has no share groups; upgrade it, or remove queue=True")
-    copies = {retry_topic(topic, name): topic for topic in listener.topics}
-    for topic, source in copies.items():
+    sources_by_retry_topic = {retry_topic(topic, name): topic for topic in listener.topics}
+    for topic, source in sources_by_retry_topic.items():
         _create_retry_topic(admin, topic, source)
     consumer_settings = connection.consumer(name)
     is_latest = consumer_settings["auto.offset.reset"] in ("latest", "largest", "end")
@@ -87,13 +87,18 @@ def prepare(listener: Listener, connection: Connection) -> tuple[ShareGroup, Sha
     )
     return (
         ShareGroup(name, {topic: topic for topic in listener.topics}, limits),
-        ShareGroup(retry_name, copies, retry_limits),
+        ShareGroup(retry_name, sources_by_retry_topic, retry_limits),
     )
 
 
 def _configure_group(
     admin: AdminClient, group: str, required: dict[str, str], dead_letter_topic: str
 ) -> Limits:
+    """Configure a share group, and return its limits.
+
+    The `required` settings must be applied unless the group has its own values. Higher limits and a
+    dead letter topic are set only if the cluster allows it.
+    """
     entries = _describe_settings(admin, "group", group)
     values = {name: entry.value for name, entry in entries.items()}
     unset = {name for name, entry in entries.items() if entry.source != _GROUP_CONFIG_SOURCE}
@@ -151,6 +156,7 @@ def _await_brokers(admin: AdminClient, group: str, start: str) -> None:
 
 
 def _create_retry_topic(admin: AdminClient, topic: str, source: str) -> None:
+    """Create the retry topic of `source`, with the same retention and a higher size limit."""
     settings = {
         "cleanup.policy": "delete",
         _MAX_MESSAGE_BYTES_SETTING: str(_RETRY_TOPIC_SIZE_LIMIT_BYTES_MIN),

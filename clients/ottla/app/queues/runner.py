@@ -44,7 +44,7 @@ The report must expire, since the consumer gives no sign when it has joined succ
 _PROBE_SECONDS: Final = 10.0
 _CLOSE_SECONDS: Final = 5.0
 _UNPOLLED_SECONDS_MAX: Final = 30.0
-"""A member that may not poll for longer than this leaves its group.
+"""A member leaves its group if it has to stop polling for longer than this.
 
 Other members then receive its partitions.
 """
@@ -70,18 +70,23 @@ class QueueRunner:
         self._failure: str | None = None
         self._failed_at = 0.0
         self._probe_task: asyncio.Task[None] | None = None
+        # Why the cluster did not respond to the latest probe, or None.
         self._outage: str | None = None
 
     async def start(self) -> None:
         listener = self._listener
         try:
-            records, copies = await asyncio.to_thread(prepare, listener, self._connection)
+            main_group, retry_group = await asyncio.to_thread(prepare, listener, self._connection)
         except (OttlaError, KafkaException) as error:
             raise self._start_error(_error_text(error)) from error
         capacity = listener.workers * (listener.batch or 1)
-        for group, count in ((records, min(listener.workers, _MEMBERS_MAX)), (copies, 1)):
-            records_max = max(_POLL_RECORDS_MIN, -(-capacity // count))
-            for _ in range(count):
+        for group, member_count in (
+            (main_group, min(listener.workers, _MEMBERS_MAX)),
+            (retry_group, 1),
+        ):
+            # Divide the capacity among the members, rounding up.
+            records_max = max(_POLL_RECORDS_MIN, -(-capacity // member_count))
+            for _ in range(member_count):
                 member = Member(self._connection, group, records_max)
                 self._members.append(member)
                 self._tasks.append(asyncio.create_task(self._run_member(member)))
@@ -108,6 +113,7 @@ class QueueRunner:
             await self._context.writer.close()
 
     def problem(self) -> str | None:
+        """Return the first reason why the listener is unhealthy, or None."""
         if not self._tasks or any(task.done() for task in self._tasks):
             return NeedsRestart("it does not run")
         problems = (
@@ -150,6 +156,7 @@ class QueueRunner:
             await asyncio.wait([member.close()], timeout=_CLOSE_SECONDS)
 
     async def _poll_and_handle(self, member: Member) -> None:
+        # Close the circuit breakers that have had no record to test for a long time.
         self._context.admission.end_outages(time.monotonic(), _OUTAGE_IDLE_SECONDS)
         # The lock of an overdue record expires while its call still runs. Every member that polled
         # would receive that record again and raise its delivery count, so the members leave.

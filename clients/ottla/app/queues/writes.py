@@ -4,6 +4,8 @@ An *answer* is a record that the user's handler returns. A *copy* is a record th
 topic, and a *dead letter* is a record that was given up.
 
 Each method returns after the cluster has acknowledged the record.
+
+An `Output` is the tuple (source record, topic, value, key, headers, partition).
 """
 
 from __future__ import annotations
@@ -64,6 +66,7 @@ class QueueWriter:
         return None
 
     async def copy(self, job: Job) -> None:
+        """Write a job's record to its retry topic, or as a dead letter if that topic rejects it."""
         record, headers = job.original, job.copy_headers(time.time_ns() // 1_000_000)
         topic = retry_topic(str(record.topic()), self._listener.group)
         output = (record, topic, record.value(), record.key(), headers, ANY_PARTITION)
@@ -71,6 +74,7 @@ class QueueWriter:
             await self.dead_letter(job, refusal)
 
     async def dead_letter(self, job: Job, error: BaseException) -> None:
+        """Write a job's record as a dead letter, and shorten it if the broker rejects it."""
         report_failure(self._listener, self._services, job.original, error, None)
         letter = dead_letter(self._listener, job.original, error)
         topic, source = letter[1], str(job.original.topic())
@@ -90,6 +94,10 @@ class QueueWriter:
         await asyncio.to_thread(self._unbatched_sender.close, 0.0)
 
     async def _write(self, output: Output) -> SendError | None:
+        """Write an output, with retries.
+
+        Returns the error if the record itself is invalid, or else None.
+        """
         while True:
             try:
                 await self._unbatched_sender.deliver(*output[1:])

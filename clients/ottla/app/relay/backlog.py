@@ -56,6 +56,10 @@ class Backlog:
         """
 
     def watch(self, stopping: threading.Event, disconnect: Callable[[], None]) -> None:
+        """Update the metrics until `stopping` is set.
+
+        `disconnect` closes the database connection.
+        """
         while not stopping.is_set():
             began_at = time.monotonic()
             try:
@@ -73,7 +77,11 @@ class Backlog:
                 gauge.remove(*self._labels)
 
     def _measure(self) -> tuple[float, float]:
+        """Update `problem`, and return the number of waiting events and the oldest one's age in
+        seconds.
+        """
         leases = self._tables.leases()
+        # Events without an outbox name belong to the outbox that has the table's first lease.
         first_lease = next((lease for lease in leases if lease.is_first), None)
         scope = Scope(
             self._name, has_unnamed=first_lease is None or first_lease.belongs_to(self._name)
@@ -82,8 +90,10 @@ class Backlog:
         if problem not in (None, self.problem):
             logger.warning("%s", problem)
         self.problem = problem
-        first = self._tables.first(scope)
-        return (0, 0) if first is None else (self._tables.count(scope), self._age(first))
+        oldest_event = self._tables.first(scope)
+        return (
+            (0, 0) if oldest_event is None else (self._tables.count(scope), self._age(oldest_event))
+        )
 
     def _find_orphaned_events(self, own_scope: Scope, leases: list[Lease]) -> str | None:
         """Describe an event that waits while nobody renews the lease of its outbox."""
@@ -94,6 +104,7 @@ class Backlog:
             for lease, seen_at in self._seen_at.items()
             if lease.owner and now - seen_at < _ORPHANED_SECONDS
         ]
+        # Find the oldest event outside this outbox and all outboxes with a live relay.
         orphan = self._tables.first(own_scope, *relayed, is_outside=True)
         if orphan != self._oldest_orphan:
             self._oldest_orphan, self._orphan_seen_at = orphan, now

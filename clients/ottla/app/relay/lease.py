@@ -39,7 +39,11 @@ class OtherCluster(OttlaError):
 
 
 class Candidate:
-    """One process that competes for the lease of the outbox `name`. All methods block."""
+    """One process that competes for the lease of the outbox `name`. All methods block.
+
+    With `binds`, the process binds an unbound lease to its cluster. Setting `abandoned` ends each
+    wait for the cluster.
+    """
 
     def __init__(
         self,
@@ -60,6 +64,7 @@ class Candidate:
         self._cluster_id: str | None = None
         self._may_be_guest: bool | None = None
         self._last_seen_lease = Lease("", "", -1)
+        # When the lease was last seen to change, and when the next renewal is due.
         self._changed_at = self._renew_at = 0.0
 
     @property
@@ -106,6 +111,7 @@ class Candidate:
         return self._last_seen_lease.owner in (self._owner_name, self._guest_name)
 
     def _renew(self, lease_seconds: float) -> None:
+        """Read the lease, and claim it if it is free, expired or ours. Raises OtherCluster."""
         lease, owner = self._choose_lease()
         if lease.id != self._last_seen_lease.id:
             self.release()
@@ -114,6 +120,8 @@ class Candidate:
         is_free = not lease.owner or time.monotonic() - self._changed_at > lease_seconds
         if self._cluster_id is None or is_free:
             self._cluster_id = cluster_id(self._connection, self._abandoned)
+        # A lease's `beat` is a renewal counter whose high bits, the *binding*, hash the cluster's
+        # id.
         binding = first_beat(self._cluster_id)
         if lease.binding not in (0, binding):
             self.release()
@@ -149,6 +157,7 @@ class Candidate:
         if self._may_be_guest is None:
             self._may_be_guest = has_receipts(self._connection, lease.name, self._abandoned)
         return self._may_be_guest and (
+            # The owner is a guest or a relay of 0.3.0, or unnamed events remain.
             lease.owner[:1] not in ("", _OWNER_PREFIX)
             or self._tables.first(Scope(None, has_unnamed=True)) is not None
         )

@@ -78,6 +78,8 @@ class Refused(OttlaError):
 
 
 class _Producer(BatchProducer):
+    """A producer that also calls `on_wait` regularly while it waits for the cluster."""
+
     on_wait: Callable[[], object] | None = None
 
     def _check_not_abandoned(self) -> None:
@@ -99,6 +101,7 @@ class Publisher:
         self._connection = connection
         self._name = name
         self._tables = tables
+        # The topics that have passed the check of `topic_fault`.
         self._topics: set[str] = set()
         self._admin = AdminClient({**connection.common(), "allow.auto.create.topics": True})
         settings = {"retries": _RETRIES, **connection.producer()}
@@ -113,20 +116,20 @@ class Publisher:
         consumer.close()
         self._producer.init_transactions(_COORDINATOR_SECONDS_MAX)
         receipts = _fetch_receipts(self._admin, self._name, self._abandoned, is_stable=True)
-        for offset in receipts:
-            if named := _RECEIPT_PATTERN.fullmatch(offset.metadata or ""):
-                events = self._tables.find(map(int, named[1].split()))
-                if _make_receipt(events) == offset.metadata:
+        for stored_receipt in receipts:
+            if receipt_match := _RECEIPT_PATTERN.fullmatch(stored_receipt.metadata or ""):
+                events = self._tables.find(map(int, receipt_match[1].split()))
+                if _make_receipt(events) == stored_receipt.metadata:
                     self._tables.delete(events)
         # Release 0.3.0 committed its receipts at other offsets. Move them to `_RECEIPT_OFFSET`.
-        if lagging := [receipt for receipt in receipts if receipt.offset != _RECEIPT_OFFSET]:
-            moved = [
+        if old_receipts := [receipt for receipt in receipts if receipt.offset != _RECEIPT_OFFSET]:
+            moved_receipts = [
                 TopicPartition(receipt.topic, 0, _RECEIPT_OFFSET, receipt.metadata)
-                for receipt in lagging
+                for receipt in old_receipts
             ]
             self._producer.begin()
             try:
-                self._producer.commit(moved, self._group)
+                self._producer.commit(moved_receipts, self._group)
             except KafkaException:  # the app may have lost the right to one of the topics
                 self._producer.abort()
 
@@ -208,6 +211,7 @@ def has_receipts(connection: Connection, name: str, abandoned: threading.Event) 
 def _fetch_receipts(
     admin: AdminClient, name: str, abandoned: threading.Event, *, is_stable: bool
 ) -> list[Any]:
+    """Return the committed offsets that have metadata. `is_stable` waits for open transactions."""
     responses = admin.list_consumer_group_offsets(
         [ConsumerGroupTopicPartitions(_group_id(name))],
         require_stable=is_stable,

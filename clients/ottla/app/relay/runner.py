@@ -65,9 +65,11 @@ class Relay:
         self._disconnect = disconnect
         self._lease_name: str | None = None
         self._publisher: Publisher | None = None
+        # `Selection` chooses the events of each transaction, and sets failing topics aside.
         self._selection = Selection(self._tables)
         self._error: str | None = None
         self._last_success_at = time.monotonic()
+        # `_stopping` lets the relay send the remaining events. `_abandoned` ends it at once.
         self._stopping = threading.Event()
         self._abandoned = threading.Event()
         self._thread = threading.Thread(target=self._run, name="ottla-relay", daemon=True)
@@ -116,7 +118,7 @@ class Relay:
     def _run(self) -> None:
         backoff = Backoff(first_ms=100, max_ms=2_000)
         while not self._abandoned.is_set():
-            is_last = self._stopping.is_set()
+            is_last_round = self._stopping.is_set()
             try:
                 has_more = self._step()
             except Exception as error:
@@ -129,7 +131,7 @@ class Relay:
                 self._error, self._last_success_at = None, time.monotonic()
                 backoff.reset()
             if not has_more:
-                if is_last:
+                if is_last_round:
                     break
                 self._stopping.wait(_POLL_SECONDS)
         self._close_publisher()
@@ -139,6 +141,7 @@ class Relay:
             self._disconnect()
 
     def _recover(self, error: Exception) -> None:
+        """Log a failed step, and close the publisher and the database connection."""
         text = f"{type(error).__name__}: {reason(error)}"
         if EVENTS in text and ("does not exist" in text or "no such table" in text):
             text = "the tables of the outbox do not exist; run the migrations of your database"
@@ -171,32 +174,36 @@ class Relay:
         self._publisher.serve_callbacks()
         if events := self._selection.next_events(self._candidate.scope, time.monotonic()):
             self._publish(self._publisher, events)
+        # A guest holds another app's lease only to publish the events of release 0.3.0.
         elif self._candidate.is_guest and self._selection.problem() is None:
             self._candidate.release()
             return True
         return bool(events)
 
     def _publish(self, publisher: Publisher, events: list[Event]) -> None:
-        ready: list[Event] = []
+        """Publish the events before the first refused one, and update the selection."""
+        prepared_events: list[Event] = []
         first = events[0]
         needs_leaders = first.key is not None and not self._selection.is_working(first.topic)
         try:
-            ready.append(self._prepare_event(publisher, first, needs_leaders=needs_leaders))
+            prepared_events.append(
+                self._prepare_event(publisher, first, needs_leaders=needs_leaders)
+            )
             # A later step handles a refused event, when that event is the first.
             with contextlib.suppress(Refused):
                 for event in events[1:]:
-                    ready.append(self._prepare_event(publisher, event))
+                    prepared_events.append(self._prepare_event(publisher, event))
             # Renew the lease during the write. If the topic's leader does not respond, the lease
             # would otherwise expire and pass from process to process.
-            publisher.publish(ready, lambda: self._candidate.claim(LEASE_SECONDS))
+            publisher.publish(prepared_events, lambda: self._candidate.claim(LEASE_SECONDS))
         except Refused as error:
-            if ready:
+            if prepared_events:
                 self._close_publisher()
                 self._candidate.force_cluster_check()
-            self._selection.on_refused(ready or events[:1], error, time.monotonic())
+            self._selection.on_refused(prepared_events or events[:1], error, time.monotonic())
             return
-        self._selection.on_sent(ready, time.monotonic())
-        for topic, count in Counter(event.topic for event in ready).items():
+        self._selection.on_sent(prepared_events, time.monotonic())
+        for topic, count in Counter(event.topic for event in prepared_events).items():
             for observer in self._services.observers:
                 observer.sent(topic, count)
 
@@ -208,6 +215,7 @@ class Relay:
             raise Refused(f"the row is damaged: {event.damage}")
         if fault := publisher.topic_fault(event.topic, needs_leaders=needs_leaders):
             raise Refused(f"the topic is unusable: {fault}", is_of_topic=True)
+        # `requests` is set if the event was stored without its schema id.
         if event.requests is None or event.value is None:
             return event
         registry, began_at = self._services.registry, time.monotonic()

@@ -66,6 +66,7 @@ class _IsolatedTopic:
 
     @property
     def is_blocked(self) -> bool:
+        """Whether all events of the topic wait, and not only those of the refused keys."""
         refusals = self.refusals.values()
         return len(refusals) >= _REFUSALS_MAX or any(refusal.is_of_topic for refusal in refusals)
 
@@ -81,6 +82,8 @@ class Selection:
         self._working_topics: set[str] = set()
         self._isolated: dict[str, _IsolatedTopic] = {}
         """The isolated topics, in the order of their next turns."""
+        # When the last events were chosen, when an isolated topic next has priority, and when
+        # refused events may next be retried.
         self._chosen_at = self._next_isolated_turn_at = self._retry_at = 0.0
 
     def problem(self) -> str | None:
@@ -99,10 +102,10 @@ class Selection:
             events = self._next_isolated_events(scope, now) or self._next_regular_events(scope)
         else:
             events = self._next_regular_events(scope) or self._next_isolated_events(scope, now)
-        small = itertools.takewhile(
+        small_events = itertools.takewhile(
             lambda event: len(event.value or b"") <= _OWN_TRANSACTION_ABOVE_BYTES, events
         )
-        return list(small) or events[:1]
+        return list(small_events) or events[:1]
 
     def on_sent(self, events: Sequence[Event], now: float) -> None:
         if events[0].topic in self._isolated:
@@ -113,12 +116,14 @@ class Selection:
             self._working_topics.add(events[0].topic)
 
     def on_refused(self, events: Sequence[Event], error: Refused, now: float) -> None:
+        """Handle a failed transaction. If it had only one topic, isolate that topic."""
         topics, event = {event.topic for event in events}, events[0]
         self._working_topics -= topics
         if len(topics) > 1:
             return
         isolation = self._move_isolated_topic_to_back(event.topic, now)
         isolation.until, isolation.count = now + _ISOLATION_SECONDS, 1
+        # It is unknown which event is at fault. The next transaction has only one event.
         if len(events) > 1 and not error.is_of_topic:
             return
         text = (
@@ -127,18 +132,24 @@ class Selection:
             "remove the cause, or delete the row"
         )
         backoff = Backoff(first_ms=500, max_ms=1000 * _DELAY_SECONDS_MAX)
-        if (earlier := isolation.refusals.get(event.id)) is None:
+        if (earlier_refusal := isolation.refusals.get(event.id)) is None:
             logger.error("%s", text)
         else:
-            backoff = earlier.backoff
+            backoff = earlier_refusal.backoff
             self._retry_at = now + min(
                 _PAUSE_TO_RETRY_TIME_RATIO * (now - self._chosen_at), _DELAY_SECONDS_MAX
             )
-        bare = Event(event.id, event.event_id, event.topic, event.key, None, [])
-        refusal = _Refusal(bare, error.is_of_topic, text, backoff, now + backoff.next_seconds())
+        event_without_value = Event(event.id, event.event_id, event.topic, event.key, None, [])
+        refusal = _Refusal(
+            event_without_value, error.is_of_topic, text, backoff, now + backoff.next_seconds()
+        )
         isolation.refusals[event.id] = refusal
 
     def _move_isolated_topic_to_back(self, topic: str, now: float) -> _IsolatedTopic:
+        """End a topic's turn.
+
+        The regular topics then have priority for as long as that turn lasted.
+        """
         self._next_isolated_turn_at = now + (now - self._chosen_at)
         # Change a copy, so that `problem` on another thread never misses the topic.
         order = dict(self._isolated)
@@ -147,6 +158,7 @@ class Selection:
         return isolation
 
     def _next_regular_events(self, scope: Scope) -> list[Event]:
+        """Return the oldest events of one untried topic, or of all working topics."""
         if len(self._isolated) >= _ISOLATED_TOPICS_MAX:
             return []
         events = self._tables.oldest(EVENTS_MAX, [], self._isolated, scope=scope)
@@ -161,22 +173,27 @@ class Selection:
             if not isolation.refusals and now >= isolation.until:
                 del self._isolated[topic]
             elif not isolation.is_blocked:
-                held = [refusal.event for refusal in isolation.refusals.values()]
-                events = self._tables.oldest(isolation.count, held, [], scope=scope, only=topic)
+                refused_events = [refusal.event for refusal in isolation.refusals.values()]
+                events = self._tables.oldest(
+                    isolation.count, refused_events, [], scope=scope, only=topic
+                )
                 if events:
                     return events
         return []
 
     def _next_retry_event(self, isolation: _IsolatedTopic, now: float) -> list[Event]:
+        """Return a list with one refused event whose retry is due, or an empty list."""
         for refusal in sorted(isolation.refusals.values(), key=lambda refusal: refusal.retry_at):
             if now >= refusal.retry_at:
-                held = refusal.event
-                for event in self._tables.find([held.id]):
+                refused_event = refusal.event
+                for event in self._tables.find([refused_event.id]):
                     if (event.event_id, event.topic, event.key) == (
-                        held.event_id,
-                        held.topic,
-                        held.key,
+                        refused_event.event_id,
+                        refused_event.topic,
+                        refused_event.key,
                     ):
                         return [event]
-                del isolation.refusals[held.id]  # an operator has deleted or edited the row
+                del isolation.refusals[
+                    refused_event.id
+                ]  # an operator has deleted or edited the row
         return []

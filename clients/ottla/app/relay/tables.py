@@ -103,18 +103,23 @@ class NewEvent:
         return row
 
     async def row(self) -> dict[str, Any]:
+        """Return the parameters of `INSERT`, like `row_sync` but without blocking the loop."""
         began_at = time.monotonic()
         while isinstance(row := self._try_build_row(began_at), SchemaPending):
             await row.wait()
         return row
 
     def _try_build_row(self, began_at: float) -> dict[str, Any] | SchemaPending:
+        """Return the row, or a SchemaPending on which to wait before the next try.
+
+        If the registry is too slow, the value is stored without its schema id.
+        """
         app, topic = self.app, self.topic
         if not is_topic_name(topic):
             raise SendError(f"{topic!r} is not a topic name: use up to 249 of a-z A-Z 0-9 . _ -")
         if (time_ms := self.timestamp_ms) is not None and (type(time_ms) is not int or time_ms < 1):
             raise SendError(f"timestamp_ms is a positive int of milliseconds, not {time_ms!r}")
-        notes: list[tuple[str, object]] = [
+        internal_headers: list[tuple[str, object]] = [
             (
                 _OUTBOX_HEADER,
                 f"{_quote_outbox_name(self.outbox or app.name)} {int(time.time() * 1000)}",
@@ -126,11 +131,12 @@ class NewEvent:
             if self.format is None or app._registry.is_worth_waiting(began_at):
                 return pending
             value, requests = encode_deferred(self.value, topic, self.format)
-            notes.append((_SCHEMA_REQUESTS_HEADER, requests))
+            internal_headers.append((_SCHEMA_REQUESTS_HEADER, requests))
         pairs = [pair for pair in header_list(self.headers) if pair[0] != ID_HEADER]
         app.tracer = app.tracer or configured_tracer(app.name)
         with nullcontext() if app.tracer is None else app.tracer.sending(topic, pairs):
-            texts = [
+            # Latin-1 maps each byte to one character, so that JSON can store any header value.
+            text_headers = [
                 (name, data.decode("latin-1") if isinstance(data, bytes) else data)
                 for name, data in header_list(pairs)
             ]
@@ -139,7 +145,7 @@ class NewEvent:
             "topic": topic,
             "record_key": key_bytes(self.key),
             "record_value": value,
-            "headers": json.dumps([*notes, *texts]),
+            "headers": json.dumps([*internal_headers, *text_headers]),
             "timestamp_ms": self.timestamp_ms,
         }
 
@@ -161,10 +167,12 @@ class Lease:
 
     @property
     def is_first(self) -> bool:
+        """Whether this is the first lease, which also covers events without an outbox name."""
         return self.id == 1
 
     @property
     def outbox(self) -> str:
+        """The name of the outbox, which is the beginning of the lease's name."""
         return self.name.rpartition("-outbox-")[0]
 
     @property
@@ -193,6 +201,10 @@ class Scope:
     has_unnamed: bool
 
     def condition(self, parameter: str = "own") -> tuple[str, dict[str, Any]]:
+        """Return an SQL condition and its parameters.
+
+        `parameter` names the outbox's placeholder.
+        """
         conditions, parameters = [], {}
         if self.outbox is not None:
             prefix = parameters[parameter] = (

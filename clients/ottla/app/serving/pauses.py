@@ -25,6 +25,7 @@ class Pauses:
     def __init__(self) -> None:
         self.lock = threading.RLock()
         self._are_all_paused = False
+        # Whether single listeners are paused. These entries take precedence over `_are_all_paused`.
         self._overrides: dict[Hashable, bool] = {}
         self._admissions: dict[Listener, Admission] = {}
 

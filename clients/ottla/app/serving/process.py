@@ -48,16 +48,17 @@ def run_process(app: Hosted, stop_timeout: float, status: Address | None) -> Non
         with contextlib.ExitStack() as stack:
             if status is not None:
                 port = status_port(status, app.healthy, live=app.alive, ready=app.ready)
-                bound = stack.enter_context(port)
-                logger.info("serving http://%s/metrics and /health", bound)
-            stop = _ProcessHost(stop_timeout)
-            with stop.on_signals():
-                is_clean = asyncio.run(_serve(app, stop))
+                bound_address = stack.enter_context(port)
+                logger.info("serving http://%s/metrics and /health", bound_address)
+            host = _ProcessHost(stop_timeout)
+            with host.on_signals():
+                is_clean = asyncio.run(_serve(app, host))
     except OttlaError as error:
         logger.error("%s cannot start: %s", app.name, error)
         raise SystemExit(NOT_STARTED) from None
-    if stop.exit is not None and (stop.exit.code or is_clean):
-        raise stop.exit
+    # `exit` is the SystemExit that a handler raised.
+    if host.exit is not None and (host.exit.code or is_clean):
+        raise host.exit
     if not is_clean:
         raise SystemExit(UNFINISHED)
 
@@ -78,29 +79,30 @@ def _check_can_run(app: Hosted, stop_timeout: float) -> None:
     raise OttlaError("app.run() needs the main thread, and no running loop; use 'async with app:'")
 
 
-async def _serve(app: Hosted, stop: _ProcessHost) -> bool:
+async def _serve(app: Hosted, host: _ProcessHost) -> bool:
     """Start and stop the app, and return whether the stop was clean.
 
     One task does both, since a task group in the app's lifespan requires that.
     """
-    app._enter(stop)
+    app._enter(host)
     try:
-        with stop.cancelling():
+        with host.cancelling():
             logger.info("%s is starting", app.name)
             await app._start()
             logger.info("%s is running; Ctrl-C stops it", app.name)
             await _log_health(app)
         logger.info(
-            "%s is stopping; handlers and commits have %g s to finish", app.name, stop.stop_timeout
+            "%s is stopping; handlers and commits have %g s to finish", app.name, host.stop_timeout
         )
     finally:
-        if not (is_clean := await app._leave(stop)):
-            _call_later(_EXIT_SECONDS_MAX, lambda: _exit_if_threads_remain(stop.failure_code))
+        if not (is_clean := await app._leave(host)):
+            _call_later(_EXIT_SECONDS_MAX, lambda: _exit_if_threads_remain(host.failure_code))
     logger.info("%s has stopped", app.name)
     return is_clean
 
 
 async def _log_health(app: Hosted) -> None:
+    """Log each change of the app's health, until the task is cancelled."""
     was_healthy = True
     while True:
         await asyncio.sleep(_HEALTH_CHECK_SECONDS)
@@ -139,12 +141,13 @@ class _ProcessHost(Host):
 
     @contextlib.contextmanager
     def on_signals(self) -> Iterator[None]:
+        """Handle SIGINT and SIGTERM during the block."""
         numbers = (signal.SIGINT, signal.SIGTERM)
-        before = {number: signal.signal(number, self._on_signal) for number in numbers}
+        previous_handlers = {number: signal.signal(number, self._on_signal) for number in numbers}
         try:
             yield
         finally:
-            for number, handler in before.items():
+            for number, handler in previous_handlers.items():
                 signal.signal(number, handler or signal.SIG_DFL)
             if self._deadline is not None:
                 self._deadline.cancel()
@@ -183,6 +186,7 @@ class _ProcessHost(Host):
             self._request_stop(self.stop_timeout)
 
     def _request_stop(self, timeout: float) -> None:
+        """Cancel the main task, and start the timers that end the process if the stop hangs."""
         if self._deadline is not None:
             return
         self._is_requested = True
@@ -192,8 +196,8 @@ class _ProcessHost(Host):
         )
         # Native code that blocks with the GIL stops every Python thread, including the timer above.
         # The timer of `faulthandler` does not need the GIL.
-        last_seconds = seconds_max + _WATCHDOG_GRACE_SECONDS
-        faulthandler.dump_traceback_later(last_seconds, exit=True, file=_STDERR)
+        watchdog_seconds = seconds_max + _WATCHDOG_GRACE_SECONDS
+        faulthandler.dump_traceback_later(watchdog_seconds, exit=True, file=_STDERR)
         if (task := self._task) is not None:
             task.get_loop().call_soon_threadsafe(self._cancel)
 

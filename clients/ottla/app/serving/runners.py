@@ -49,6 +49,7 @@ class Runners:
         self._record_loop_heartbeat()
 
     def _record_loop_heartbeat(self) -> None:
+        """Note each second that the loop runs, so that `problems` can detect a blocked loop."""
         self._loop_ran_at = time.monotonic()
         if not self.is_stopping:
             self.loop.call_later(1.0, self._record_loop_heartbeat)
@@ -96,6 +97,7 @@ class Runners:
         return True
 
     async def wait(self) -> bool:
+        """Wait for the end of the stop, and return whether it was clean."""
         return await asyncio.wrap_future(self.stopped)
 
     async def abort(self) -> None:
@@ -118,6 +120,8 @@ class Runners:
     def problems(self) -> list[str]:
         """Return the problems of the runners and of the loop. A problem can be a `NeedsRestart`."""
         runners = (*self.listeners, *self.others)
+        # `type(text)` preserves `NeedsRestart`, the subclass of str for problems that a restart
+        # solves.
         problems = [
             type(text)(f"{name}: {text}") for name, runner in runners if (text := runner.problem())
         ]
