@@ -36,6 +36,7 @@ class SegmentSummary:
         self._may_have_aborts: list[int] = []  # ascending positions
 
     def _extend(self, segments: Sequence[Segment]) -> None:
+        """Add the segments that have rolled since the last call."""
         timestamps = self._max_timestamps
         for number in range(len(timestamps), len(segments) - 1):
             segment = segments[number]
@@ -48,6 +49,7 @@ class SegmentSummary:
             self._may_have_aborts.append(number)
 
     def bytes_from(self, segments: Sequence[Segment], first: int) -> int:
+        """Return the total size of the segments from the position `first` on."""
         self._extend(segments)
         return self._bytes_before[-1] - self._bytes_before[first] + segments[-1].size
 

@@ -151,12 +151,13 @@ class LogSlice:
     def check(self, data: Buffer, start: int = 0, offset: int | None = None) -> CheckProgress:
         """Check `data`, the bytes of the slice from the batch at `start` on. Raises DamagedBatch.
 
-        Returns `start` and `offset` for the next call: the first batch that is not whole in `data`.
+        `offset` is the offset expected at `start`. Returns `start` and `offset` for the next call,
+        which describe the first batch that is not whole in `data`.
         """
         offset = self.base_offset if offset is None else offset
         view, position = memoryview(data), self.position + start
-        if self.blocks is not None and (whole := self.blocks.within(position, len(view))):
-            first, last = whole
+        if self.blocks is not None and (whole_blocks := self.blocks.within(position, len(view))):
+            first, last = whole_blocks
             head, tail = view[: first.position - position], view[last.position - position :]
             if checksum(view[len(head) : len(view) - len(tail)], first.crc) != last.crc:
                 self._walk(view, start, offset)  # raises a more exact error if one batch is damaged
@@ -187,10 +188,10 @@ class LogSlice:
                 if (
                     base_offset > offset and end < remaining_bytes
                 ):  # after a gap, the batch must still end before the next batch begins
-                    after: Buffer = view[end : end + 8]
-                    if len(after) < 8:
-                        after = self._file.pread(8, self.position + start + end)
-                    limit = min(limit, int.from_bytes(after))
+                    next_base_offset: Buffer = view[end : end + 8]
+                    if len(next_base_offset) < 8:
+                        next_base_offset = self._file.pread(8, self.position + start + end)
+                    limit = min(limit, int.from_bytes(next_base_offset))
                 if base_offset < offset or next_offset > limit:
                     self._fail(f"claims offset {base_offset}", offset)
                 if leader_epoch != expected_epoch or next_offset > epoch_end:
@@ -208,6 +209,7 @@ class LogSlice:
         return start + position, offset
 
     def _fail(self, what: str, offset: int) -> NoReturn:
+        """Report the slice's offsets to its log as suspect, and raise DamagedBatch."""
         if self.origin is not None:
             self.origin.report(self.base_offset, self.end_offset)
         raise DamagedBatch(f"{final_path(self._file.path)}: the batch at offset {offset} {what}")

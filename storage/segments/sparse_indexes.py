@@ -62,11 +62,13 @@ class SparseIndexes:
         self._stored_times: StoredTimeIndex | None = None
         self._saved_offsets = 0
         self._saved_times = 0
+        # Counts the truncations, so that a save notices one that has overlapped it.
         self._cuts = 0
         self._lock = threading.Lock()
 
     @property
     def offsets(self) -> OffsetIndex | StoredOffsetIndex:
+        """The offset index: in memory if it is there, and otherwise searched in its file."""
         with self._lock:
             if self._offsets is not None:
                 return self._offsets
@@ -77,6 +79,7 @@ class SparseIndexes:
 
     @property
     def times(self) -> TimeIndex | StoredTimeIndex:
+        """The time index: in memory if it is there, and otherwise searched in its file."""
         with self._lock:
             if self._times is not None:
                 return self._times

@@ -51,8 +51,8 @@ def discard(vfs: Vfs, path: str) -> None:
 def complete(
     vfs: Vfs, folder: str, base_offset: int, end_offset: int, ending: str = names.CLEANED_SUFFIX
 ) -> None:
-    """Remove the sources of the cleaned segment with these offsets, and install it, unless that is
-    done.
+    """Complete an interrupted swap: remove the sources in these offsets, and install the cleaned
+    segment. Does nothing if its .log file already has its final name.
     """
     path = os.path.join(folder, names.segment_name(base_offset))
     if not vfs.exists(path + names.LOG_SUFFIX + ending):

@@ -146,12 +146,12 @@ class TransactionIndex:
         `is_all` means that the range begins at the segment's start, and that this process has
         appended all later entries. The index is then complete, and becomes checked.
         """
-        old = self.unchecked_entries()
-        new = [entry for entry in old if entry.last_offset < offset and not is_all]
-        new += (entry for entry in aborted if offset <= entry.last_offset < end_offset)
-        new += (entry for entry in old if entry.last_offset >= end_offset)
-        if new != old or not self.is_checked:
-            self._set_data(bytearray().join(map(_encode, new)), _MUST_REPLACE_FILE)
+        old_entries = self.unchecked_entries()
+        new_entries = [entry for entry in old_entries if entry.last_offset < offset and not is_all]
+        new_entries += (entry for entry in aborted if offset <= entry.last_offset < end_offset)
+        new_entries += (entry for entry in old_entries if entry.last_offset >= end_offset)
+        if new_entries != old_entries or not self.is_checked:
+            self._set_data(bytearray().join(map(_encode, new_entries)), _MUST_REPLACE_FILE)
         if is_all and not self.is_checked:
             self.is_checked, self.is_damaged = True, False
             self.save_again()  # a save that is already running would not record a checksum
@@ -177,9 +177,11 @@ class TransactionIndex:
         return _decode_entries(data, _position_of(data, offset))
 
     def unchecked_entries(self) -> list[AbortedTransaction]:
+        """Return all entries, whether or not a checksum covers them."""
         return [*_decode_entries(self._load_data())]
 
     def last_entry_if_checked(self) -> AbortedTransaction | None:
+        """Return the last entry, or None if there is none or the index is not checked."""
         data = self._load_data()
         return next(_decode_entries(data[-_ENTRY.size :]), None) if self.is_checked else None
 
@@ -250,12 +252,13 @@ class TransactionIndex:
             self._data = None
 
     def _load_data(self) -> bytearray:
+        """Return the encoded entries. The first call reads the file, and may find it damaged."""
         if self._data is None:
-            data, is_summed = _read_and_verify(self._vfs, self._path, self.checksum)
+            data, is_covered = _read_and_verify(self._vfs, self._path, self.checksum)
             if data is None or len(data) < self._saved_count * _ENTRY.size:
                 self.note_damaged()
             else:
-                self.is_checked &= is_summed
+                self.is_checked &= is_covered
                 self._set_data(bytearray(data), len(data) // _ENTRY.size)
         assert self._data is not None
         return self._data
@@ -269,6 +272,7 @@ class TransactionIndex:
 def refuse_newer_format(vfs: Vfs, path: str, checksum: TransactionIndexChecksum | None) -> None:
     """Raise NewerFormat if a newer release wrote an entry of the file. Only reads."""
     data = _read_file(vfs, path) or b""
+    # This slice takes the low byte of each entry's version.
     version = max(data[1 :: _ENTRY.size], default=0)
     if version > _VERSION and checksum == (len(data), crc32c(data)):
         raise NewerFormat(path, next(filter(None, data[1 :: _ENTRY.size])), _VERSION)

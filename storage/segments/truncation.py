@@ -75,15 +75,18 @@ def checksums_after_truncation(
     if size - start.position > _READ_BYTES_MAX:
         return None
     content = sums.content._replace(size=start.position, digest=start.crc)
-    kept, batches = RunningChecksums(content, sums.blocks.up_to(start.position)), segment.batches()
+    kept_sums, batches = (
+        RunningChecksums(content, sums.blocks.up_to(start.position)),
+        segment.batches(),
+    )
     for position, item in batches.walk(start.position, start.offset, resolves=True):
         if isinstance(item, Damage) or (batch := batches.bytes_of(position, item)) is None:
             break
-        kept.add(item, batch)
-        if kept.size >= size:
+        kept_sums.add(item, batch)
+        if kept_sums.size >= size:
             break
-    kept.end_block()
-    return kept if kept.size == size else None
+    kept_sums.end_block()
+    return kept_sums if kept_sums.size == size else None
 
 
 def _header_digest_below(

@@ -34,6 +34,7 @@ from storage.vfs import Buffer, VfsFile, write_all
 COALESCED_WRITE_BYTES_MAX: Final = 128 * 1024
 """Batches that follow each other are joined up to this size, which saves system calls."""
 INLINE_WRITE_BYTES_MAX: Final = 256 * 1024
+"""Up to this many queued bytes are written *inline*: by the writer's thread for small writes."""
 WRITE_BACK_BYTES: Final = 8 * 1024 * 1024
 """After this many bytes, the kernel is asked to write them.
 
@@ -110,8 +111,8 @@ class QueuedFile:
         unwritten = [*self.unwritten] if position + size > self.written else []
         end = position + size
         written_end, _ = unwritten[0] if unwritten else (end, b"")
-        in_file = min(end, written_end) - position
-        data = self.file.pread(in_file, position) if self.file and in_file > 0 else b""
+        bytes_in_file = min(end, written_end) - position
+        data = self.file.pread(bytes_in_file, position) if self.file and bytes_in_file > 0 else b""
         if not unwritten:
             return data
         return data + b"".join(
@@ -183,6 +184,8 @@ class QueuedFile:
 
 @dataclass(frozen=True, slots=True)
 class _Step:
+    """A queued change other than an append. `WriteQueue.add` describes the fields."""
+
     work: Callable[[], object]
     may_repeat: bool
     is_slow: bool
@@ -266,6 +269,7 @@ class WriteQueue:
 
     @property
     def has_slow_steps(self) -> bool:
+        """Whether any queued step may sync or rename files."""
         return any(isinstance(step, _Step) and step.is_slow for step in [*self.steps])
 
     def append(self, file: QueuedFile, position: int, data: Buffer, end_offset: int) -> None:
@@ -282,7 +286,8 @@ class WriteQueue:
         is_slow: bool = True,
         is_last: bool = False,
     ) -> None:
-        """Queue a change other than an append.
+        """Queue a change other than an append. A step that `may_repeat` is retried if the disk is
+        full.
 
         A step that `is_slow` does not run in the thread that appends. A step that `is_last` runs
         even if the queue is stopped.
@@ -321,6 +326,7 @@ class WriteQueue:
         """
         if self.counted_bytes <= INLINE_WRITE_BYTES_MAX and self._lock.acquire(blocking=False):
             try:
+                # A step that is a tuple is an append (`_Append`).
                 if len(self.steps) == 1 and isinstance(step := self.steps[0], tuple):
                     self._write(*step)
                 else:
@@ -373,11 +379,11 @@ class WriteQueue:
                 break
             parts.append(next_data)
             end_offset = next_end_offset
-        written = queued.written
+        written_before = queued.written
         self._write(queued, b"".join(parts) if len(parts) > 1 else data, end_offset)
         if self.shortage is None:
             for _ in parts[1:]:
-                if queued.written > written:
+                if queued.written > written_before:
                     queued.unwritten.popleft()
                 self.steps.popleft()
         return len(parts)
@@ -421,6 +427,7 @@ class WriteQueue:
         return True
 
     def _stop(self, error: OSError) -> None:
+        """Stop changing the files after `error`, and report the first such error to `fail`."""
         if not self.is_stopped:
             self.is_stopped = True
             self.fail(error)
