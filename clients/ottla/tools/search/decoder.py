@@ -118,7 +118,7 @@ class Decoder:
     def refresh(self) -> None:
         """Load the schemas that are new."""
         began, self._fault = time.monotonic(), None
-        topic, changes = self._schemas.topic, self._schemas.changes
+        topic, changes_before = self._schemas.topic, self._schemas.changes
         self._is_incomplete = False
         try:
             if not self._source.refresh(self._schemas):
@@ -135,10 +135,10 @@ class Decoder:
                 self._fault = self.warning
         # Limit the refreshes that find no new schema to a tenth of the time. A refresh that has
         # found new schemas causes no pause.
-        is_useful = self._schemas.changes != changes and not self._is_incomplete
-        pause = 0.0 if is_useful else max(1.0, 10 * (time.monotonic() - began))
+        is_useful = self._schemas.changes != changes_before and not self._is_incomplete
+        pause_seconds = 0.0 if is_useful else max(1.0, 10 * (time.monotonic() - began))
         earliest = began - _SCHEMA_REFRESH_BURST_MAX
-        self._next_refresh = max(self._next_refresh or earliest, earliest) + pause
+        self._next_refresh = max(self._next_refresh or earliest, earliest) + pause_seconds
 
     def key(self, record: ConsumerRecord) -> Shown:
         data = record.key
@@ -190,6 +190,12 @@ class Decoder:
     def _detect_and_decode(
         self, data: bytes, framed: Framed | None, note: str | None, *, is_key: bool = False
     ) -> Shown:
+        """Decode data with the schema that it names, or else as JSON, a number, text or hex.
+
+        `note` is why an earlier attempt failed. A 64-bit integer can look like framed data, so
+        undecoded data of that form is shown as a number unless the id is that of the topic's own
+        schema.
+        """
         if framed is None:
             return _decode_unframed(data, note)
         lookup = self._find_schema(framed.schema)
@@ -230,6 +236,7 @@ class Decoder:
         return reason if schema in self._lookups else f"{reason}, unless it is very new"
 
     def _is_topic_schema(self, schema: int | str, is_key: bool) -> bool:
+        """Return whether the schema belongs to this topic's key subject or value subject."""
         subject = f"{self._topic}-{'key' if is_key else 'value'}"
         return not self._fault and any(
             version.subject == subject for version in self._schemas.find(schema)
@@ -244,6 +251,10 @@ class Decoder:
         )
 
     def _decode_avro(self, data: bytes, framed: Framed | None) -> Shown:
+        """Decode with the user's schema, or else the one that the data names.
+
+        Raises FormatError.
+        """
         from ottla.tools.search.avro_format import decode
 
         if note := _size_note(data):
@@ -313,6 +324,7 @@ def _decode_unframed(data: bytes, note: str | None) -> Shown:
 
 
 def _size_note(data: bytes) -> str | None:
+    """Return the note for data that is too large to decode, or None."""
     is_large = len(data) > PARSED_BYTES_MAX
     return f"only values of up to {PARSED_BYTES_MAX:,} bytes are decoded" if is_large else None
 

@@ -94,6 +94,7 @@ class Filter:
         if self._schema_changes is not None:
             self.decoder.refresh()
             if self._schema_changes != self.decoder.schema_changes:
+                # Drop the cached sieve, so that its next use includes the new schemas.
                 vars(self).pop("sieve", None)
 
     def key_partitions(self, count: int) -> set[int]:

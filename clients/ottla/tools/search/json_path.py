@@ -26,6 +26,7 @@ _STEP: Final = re.compile(
 )
 _SEPARATORS: Final = re.compile(r"[\s,:]*")
 _SKIPPING_DECODER: Final = json.JSONDecoder(parse_float=len, parse_int=len, object_pairs_hook=len)
+"""Finds where a value ends. It builds no numbers and objects, only their lengths."""
 
 
 def parse_path(text: str) -> tuple[Step, ...]:
@@ -91,9 +92,9 @@ def _member_ranges(text: str, start: int) -> dict[str, range] | list[range]:
     """Return the places of the values in the object or list that begins at `start`."""
     opening, stop = text[start : start + 1], start + 1
     places, names = [], []
-    with contextlib.suppress(ValueError, RecursionError):  # # the text is truncated, or is not JSON
+    with contextlib.suppress(ValueError, RecursionError):  # the text is truncated, or is not JSON
         while opening in ("{", "[") and (gap := _SEPARATORS.match(text, stop)):
-            if text.startswith(("}", "]"), gap.end()):  # # an error would be slow: it counts lines
+            if text.startswith(("}", "]"), gap.end()):  # an error would be slow: it counts lines
                 break
             name, stop = _SKIPPING_DECODER.raw_decode(text, gap.end())
             places.append(range(gap.end(), stop))

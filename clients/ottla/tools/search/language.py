@@ -65,6 +65,7 @@ class _Parser:
         self.rest = text.lstrip()
 
     def joined(self, word: Literal["and", "or"]) -> Condition:
+        """Parse conditions that `word` joins. The operands of "or" are joined by "and"."""
         conditions: list[Condition] = []
         while not conditions or self._accept(word + _WORD_END):
             conditions.append(self.joined("and") if word == "or" else self._parse_term())

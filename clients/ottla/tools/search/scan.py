@@ -77,7 +77,9 @@ class _PartitionScan:
     pending: deque[ConsumerRecord] = field(default_factory=deque)
     """Matches that were not returned yet."""
     bytes_per_offset: float = 1_000.0
+    """The estimate from which a backward scan computes how many offsets fill a window."""
     is_sampled: bool = False
+    """Whether `_decode_sample` has run for this partition."""
 
 
 class Scan:
@@ -153,14 +155,14 @@ class Scan:
         heapq.heapify(queue)
         records: list[ConsumerRecord] = []
         size_bytes = 0
-        is_late = False
+        is_past_deadline = False
         while queue and len(records) < limit and size_bytes < bytes_max:
             number = heapq.heappop(queue)[-1]
             partition = self._partitions[number]
             if partition.pending:
                 records.append(partition.pending.popleft())
                 size_bytes += size_of(records[-1])
-            elif is_late:
+            elif is_past_deadline:
                 continue
             else:
                 try:
@@ -170,7 +172,7 @@ class Scan:
                         raise
                     if not partition.pending:
                         break
-                is_late = time.monotonic() >= deadline
+                is_past_deadline = time.monotonic() >= deadline
             if partition.pending or partition.unread:
                 heapq.heappush(queue, self._heap_entry(number))
         return records
@@ -202,7 +204,7 @@ class Scan:
         window, batches = (self._last_window if self._backwards else self._first_window)(partition)
         if batches and not partition.is_sampled:
             self._decode_sample(partition, batches[0])
-        before = partition.unread
+        unread_before = partition.unread
         bytes_left = PENDING_BYTES // len(self._partitions)
         for group, payloads in self._unpack_in_groups(batches):
             for record in self._candidates(partition, group, payloads):
@@ -216,11 +218,13 @@ class Scan:
                     return
                 if time.monotonic() >= deadline:
                     return
-            last = read_header(group[-1])
-            self._mark_searched(partition, last.base_offset, last.next_offset)
+            last_header = read_header(group[-1])
+            self._mark_searched(partition, last_header.base_offset, last_header.next_offset)
             if self._filter is not None:
-                partition.timestamp = last.base_timestamp if self._backwards else last.max_timestamp
-            if time.monotonic() >= deadline and partition.unread != before:
+                partition.timestamp = (
+                    last_header.base_timestamp if self._backwards else last_header.max_timestamp
+                )
+            if time.monotonic() >= deadline and partition.unread != unread_before:
                 return
         self._mark_searched(partition, window.start, window.stop)
         partition.window_bytes = min(WINDOW_BYTES_MAX, partition.window_bytes * 4)
@@ -257,28 +261,29 @@ class Scan:
         unread = partition.unread
         width = min(len(unread), math.ceil(partition.window_bytes / partition.bytes_per_offset))
         while True:
-            low = start = reached = unread.stop - width
+            window_start = start = fetched_end = unread.stop - width
             batches: list[Batch] = []
             size_bytes = 0
             for attempt in range(WINDOW_FETCHES_MAX):
-                expected = (unread.stop - reached) * partition.bytes_per_offset * 1.1
+                expected_bytes = (unread.stop - fetched_end) * partition.bytes_per_offset * 1.1
                 # If the previous fetch did not reach the end of the window, request more bytes.
-                fetch_bytes = max(round(expected), size_bytes * attempt, WINDOW_BYTES_MIN)
-                offsets = range(reached, unread.stop)
+                fetch_bytes = max(round(expected_bytes), size_bytes * attempt, WINDOW_BYTES_MIN)
+                offsets = range(fetched_end, unread.stop)
                 fetched = self._fetch(
                     partition, offsets, min(fetch_bytes, WINDOW_BYTES_MAX * 5 // 4)
                 )
                 batches += fetched.batches
                 size_bytes += fetched.size_bytes
-                start, reached = min(start, fetched.offsets.start), fetched.offsets.stop
-                if reached == unread.stop:
-                    measured = size_bytes / (reached - start)
+                start, fetched_end = min(start, fetched.offsets.start), fetched.offsets.stop
+                if fetched_end == unread.stop:
+                    measured = size_bytes / (fetched_end - start)
                     partition.bytes_per_offset = max(
                         measured, partition.bytes_per_offset / 16, 1e-9
                     )
-                    return range(start, reached), batches[::-1]
-            width = max(1, min((reached - low) // 2, unread.stop - reached))
-            partition.bytes_per_offset = size_bytes / (reached - start) or 1.0
+                    return range(start, fetched_end), batches[::-1]
+            # The fetches did not reach the end of the window, so try a narrower one.
+            width = max(1, min((fetched_end - window_start) // 2, unread.stop - fetched_end))
+            partition.bytes_per_offset = size_bytes / (fetched_end - start) or 1.0
 
     def _unpack_in_groups(self, batches: list[Batch]) -> Iterator[tuple[list[Batch], list[Buffer]]]:
         """Yield batches with their unpacked records, about GROUP_BYTES at a time.
@@ -311,14 +316,18 @@ class Scan:
         if sieve is None or len(run) < RUN_BATCHES // 8 or sum(map(len, run)) > GROUP_BYTES:
             return False
         payloads = []
-        for number in {batch[_CODEC_POSITION] & COMPRESSION_MASK for batch in run}:
-            if number not in _joinable_codecs():
+        for codec_number in {batch[_CODEC_POSITION] & COMPRESSION_MASK for batch in run}:
+            if codec_number not in _joinable_codecs():
                 return False
             parts = [
-                b[HEADER_SIZE:] for b in run if b[_CODEC_POSITION] & COMPRESSION_MASK == number
+                b[HEADER_SIZE:]
+                for b in run
+                if b[_CODEC_POSITION] & COMPRESSION_MASK == codec_number
             ]
             try:
-                payloads.append(decompress(b"".join(parts), Compression(number), GROUP_BYTES * 8))
+                payloads.append(
+                    decompress(b"".join(parts), Compression(codec_number), GROUP_BYTES * 8)
+                )
             except DecodeError:
                 return False
         return not sieve.passes(b"".join(payloads))
@@ -326,6 +335,7 @@ class Scan:
     def _candidates(
         self, partition: _PartitionScan, group: list[Batch], payloads: list[Buffer]
     ) -> Iterator[ConsumerRecord]:
+        """Yield the records of `group` that pass the sieve. `payloads` has each batch's records."""
         sieve = self._filter.sieve if self._filter else None
         passes = sieve.passes if sieve else None
 
@@ -334,6 +344,8 @@ class Scan:
 
         numbers = range(len(payloads))
         if numbers and part_passes(numbers):
+            # `narrow` yields the batches that pass, and skips rejected ranges of batches as a
+            # whole.
             for number in narrow(numbers, part_passes, backwards=False):
                 yield from self._log.records(
                     partition.index,

@@ -180,8 +180,10 @@ class Schemas:
                 codec = _NotLoaded(str(error))
                 codec.retry_at = began + 2 * (time.monotonic() - began)
             except formats.InvalidSchema as error:
-                kind = LibraryNeeded if isinstance(error, formats.MissingLibrary) else FormatError
-                codec = kind(str(error))
+                error_type = (
+                    LibraryNeeded if isinstance(error, formats.MissingLibrary) else FormatError
+                )
+                codec = error_type(str(error))
             with self._lock:
                 compiled[key] = codec
                 if len(compiled) > COMPILED_MAX:
@@ -213,6 +215,7 @@ class Schemas:
             return
         self.changes += 1
         self._size_bytes += len(value or b"") + 500
+        # `replay` returns a reason if it skips the record. Then try a key built from the value.
         if self._state.replay(offset, key, value) is not None and value:
             self._keyless_state.replay(offset, schema_key(parse(value)), value)
         self._referenced.clear()

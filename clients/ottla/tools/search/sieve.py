@@ -73,6 +73,12 @@ class _Word:
 
 @dataclass(slots=True)
 class _RequiredText:
+    """One text that the bytes must contain.
+
+    They pass if they may contain all `words`, or contain one of `literals`, the text's binary
+    forms. With `may_have_exponent`, any number with an exponent passes too.
+    """
+
     words: list[_Word]
     literals: list[bytes]
     may_have_exponent: bool
@@ -86,6 +92,7 @@ class Sieve:
 
     def __init__(self, versions: Sequence[Version]) -> None:
         self._texts: list[_RequiredText] = []
+        # For each "or", the sieves of its branches. At least one of them must pass.
         self._choices: list[list[Sieve]] = []
         avro = [version for version in versions if version.content.kind == "AVRO"]
         self._schema_words = folded(unescaped(" ".join({version.content.text for version in avro})))
@@ -185,6 +192,7 @@ def _word_finder(word: str) -> Test:
 
 
 def _spellings(character: str) -> set[bytes]:
+    """Return the bytes that may stand for a character in lower-cased data: UTF-8 or an escape."""
     spellings = {b"\\/"} if character == "/" else set()
     cases = {character, character.lower(), character.upper(), character.upper().lower()}
     for variant in cases | ({"ς"} if "σ" in cases else set()):

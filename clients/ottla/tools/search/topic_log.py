@@ -215,6 +215,7 @@ class TopicLog:
                 f"cannot read {partition_subject(self.topic, index)}: {error}; continue at offset "
                 f"{header.next_offset}, and run 'ottla log verify --deep' on its brokers"
             ) from None
+        # With this header, `records_in` decodes one record at a time.
         single = replace(header, record_count=1)
 
         def part_passes(part: range) -> bool:
@@ -297,6 +298,8 @@ def split_batches(
     returned, because the caller needs their timestamps. If each batch has only one record, slicing
     out the other batches would take most of the time of a search.
     """
+    # `bounds` collects the byte positions between batches, and `flags` the attribute bits of all
+    # batches.
     bounds, unpack = [0], _BATCH_PREFIX.unpack_from
     position, flags, last_start = 0, 0, len(data) - HEADER_SIZE
     while position <= last_start:
@@ -308,9 +311,10 @@ def split_batches(
         flags |= attributes
     if position > len(data):  # the last batch may be incomplete (KIP-74)
         bounds.pop()
-    reached = read_header(data, bounds[-2]).next_offset if len(bounds) > 1 else offsets.start
-    if reached <= offsets.start:
+    next_offset = read_header(data, bounds[-2]).next_offset if len(bounds) > 1 else offsets.start
+    if next_offset <= offsets.start:
         raise DecodeError(f"the response for offset {offsets.start} has no complete batch")
+    # Count the batches that begin before the end of `offsets`.
     count = bisect_left(
         bounds,
         offsets.stop,
@@ -319,15 +323,15 @@ def split_batches(
     )
     del bounds[count + 1 :]
     position = bounds[-1]
-    places: Iterable[tuple[int, int]] = pairwise(bounds)
-    is_plain = len(bounds) > 3 and not flags & COMPRESSION_MASK
-    if is_plain and passes and not passes(bytes(data[:position])):
-        places = (0, bounds[1]), (bounds[-2], position)
-    batches = [data[first:last] for first, last in places]
+    byte_ranges: Iterable[tuple[int, int]] = pairwise(bounds)
+    can_skip_middle = len(bounds) > 3 and not flags & COMPRESSION_MASK
+    if can_skip_middle and passes and not passes(bytes(data[:position])):
+        byte_ranges = (0, bounds[1]), (bounds[-2], position)
+    batches = [data[first:last] for first, last in byte_ranges]
     if aborted or flags & CONTROL_BIT:
         batches = [*_committed_batches(batches, aborted)]
     start = min(offsets.start, read_header(data).base_offset)
-    return Fetched(batches, range(start, min(reached, offsets.stop)), position)
+    return Fetched(batches, range(start, min(next_offset, offsets.stop)), position)
 
 
 def _committed_batches(batches: list[Batch], aborted: list[tuple[int, int]]) -> Iterator[Batch]:
