@@ -341,13 +341,13 @@ class _SourceCluster(Cluster):
             if connection.version_of(ApiKey.FETCH) < _FETCH_VERSION_MIN:
                 raise UnsupportedApiError(f"the broker at {address} is older than Kafka 2.1")
             request = MetadataRequest([], allow_auto_topic_creation=False)
-            its_id = connection.request(ApiKey.METADATA, request, MetadataResponse).cluster_id
-            if self._cluster_id and its_id != self._cluster_id:
+            actual_id = connection.request(ApiKey.METADATA, request, MetadataResponse).cluster_id
+            if self._cluster_id and actual_id != self._cluster_id:
                 self.brokers = {}
                 self._witnesses.note_failure(address)
                 raise SourceError(
                     ErrorCode.INCONSISTENT_CLUSTER_ID,
-                    f"the broker at {address} belongs to cluster {its_id}, but the link follows "
+                    f"the broker at {address} belongs to cluster {actual_id}, but the link follows "
                     f"cluster {self._cluster_id}; correct the address with 'ottla mirror update'",
                 )
         except BaseException:

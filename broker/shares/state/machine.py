@@ -5,7 +5,7 @@ delivery state of each share partition that maps to this partition, and rebuilds
 log. A *snapshot* record has a whole state, and an *update* record has only changes. A *turn* is one
 decision of the coordinator, and collects its records and responses.
 
-`paced` lets a long loop yield to the event loop, and `no_pauses` marks a function that never does.
+`paced` lets a long loop yield to the event loop, and `no_pauses` forbids that in a function.
 """
 
 from __future__ import annotations
