@@ -273,9 +273,9 @@ class _OldModuleLoader(Loader):
             _add_server_to_path(module.__name__)
         successor = vars(import_module(new))
         vars(module).update({name: successor[name] for name in successor if name[:2] != "__"})
-        for name, place in NAMES.get(old, {}).items():
-            holder, _, new_name = place.rpartition(":")
-            setattr(module, name, getattr(import_module(holder or new), new_name))
+        for name, replacement in NAMES.get(old, {}).items():
+            holder_module, _, new_name = replacement.rpartition(":")
+            setattr(module, name, getattr(import_module(holder_module or new), new_name))
 
 
 def _add_server_to_path(name: str) -> None:

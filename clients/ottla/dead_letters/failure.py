@@ -51,10 +51,12 @@ class Failure:
 
 def read_failure(headers: Sequence[Header]) -> Failure:
     """Return the latest failure that the headers of a letter describe."""
-    last = dict(headers)
-    if names.ORIGINAL_TOPIC in last:
-        return _read_spring_failure(names.PREFIX, last, last, _headers_before_failure(headers))
-    if "kafka_original-topic" in last:
+    last_values = dict(headers)
+    if names.ORIGINAL_TOPIC in last_values:
+        return _read_spring_failure(
+            names.PREFIX, last_values, last_values, _headers_before_failure(headers)
+        )
+    if "kafka_original-topic" in last_values:
         # The record has passed through retry topics, and each has appended `original-*` headers.
         # The first values describe the topic that the listener consumes.
         record_headers = tuple(
@@ -62,29 +64,35 @@ def read_failure(headers: Sequence[Header]) -> Failure:
             for header in headers
             if not header[0].startswith((names.PREFIX, *_RETRYABLE_PREFIXES))
         )
-        return _read_spring_failure("kafka_", dict(reversed(headers)), last, record_headers)
-    if _SHARE_HEADER_PREFIX + "topic" in last:
+        return _read_spring_failure("kafka_", dict(reversed(headers)), last_values, record_headers)
+    if _SHARE_HEADER_PREFIX + "topic" in last_values:
         return Failure(
-            topic=_decode_text(last[_SHARE_HEADER_PREFIX + "topic"]),
-            partition=_decode_decimal(last.get(_SHARE_HEADER_PREFIX + "partition")),
-            offset=_decode_decimal(last.get(_SHARE_HEADER_PREFIX + "offset")),
-            group=_decode_text(last.get(_SHARE_HEADER_PREFIX + "group")),
-            message=_decode_text(last.get(_SHARE_HEADER_PREFIX + "message")),
+            topic=_decode_text(last_values[_SHARE_HEADER_PREFIX + "topic"]),
+            partition=_decode_decimal(last_values.get(_SHARE_HEADER_PREFIX + "partition")),
+            offset=_decode_decimal(last_values.get(_SHARE_HEADER_PREFIX + "offset")),
+            group=_decode_text(last_values.get(_SHARE_HEADER_PREFIX + "group")),
+            message=_decode_text(last_values.get(_SHARE_HEADER_PREFIX + "message")),
             is_share_group=True,
             has_whole_record=False,
         )
-    return _read_spring_failure(names.PREFIX, last, last, tuple(headers))
+    return _read_spring_failure(names.PREFIX, last_values, last_values, tuple(headers))
 
 
 def _read_spring_failure(
     prefix: str,
     origin: dict[str, bytes | None],
-    last: dict[str, bytes | None],
+    last_values: dict[str, bytes | None],
     record_headers: tuple[Header, ...],
 ) -> Failure:
+    """Read Spring's headers whose names begin with `prefix`.
+
+    `origin` has the header values that locate the original record, and `last_values` has the last
+    value of each header.
+    """
+
     def about_exception(name: str) -> str | None:
-        of_key = last.get(f"{prefix}key-exception-{name}")
-        return _decode_text(last.get(f"{prefix}exception-{name}", of_key))
+        key_exception_value = last_values.get(f"{prefix}key-exception-{name}")
+        return _decode_text(last_values.get(f"{prefix}exception-{name}", key_exception_value))
 
     exception = about_exception("fqcn")
     if exception == _LISTENER_WRAPPER:
@@ -99,7 +107,7 @@ def _read_spring_failure(
         exception=exception,
         message=about_exception("message"),
         stacktrace=about_exception("stacktrace"),
-        has_whole_record=names.OMITTED not in last,
+        has_whole_record=names.OMITTED not in last_values,
     )
 
 

@@ -108,15 +108,15 @@ def _inherited_headers(headers: Iterable[Header]) -> list[Header]:
     Earlier `exception-*` headers are dropped. Of each `original-*` header, the latest
     `EARLIER_ORIGINS_MAX` values are kept.
     """
-    seen: Counter[str] = Counter()
-    kept = []
+    count_by_name: Counter[str] = Counter()
+    kept_headers = []
     for name, value in reversed(list(headers)):
         if name.startswith((PREFIX + "exception-", PREFIX + "key-exception-")):
             continue
-        seen[name] += 1
-        if not name.startswith(PREFIX + "original-") or seen[name] <= EARLIER_ORIGINS_MAX:
-            kept.append((name, value))
-    return kept[::-1]
+        count_by_name[name] += 1
+        if not name.startswith(PREFIX + "original-") or count_by_name[name] <= EARLIER_ORIGINS_MAX:
+            kept_headers.append((name, value))
+    return kept_headers[::-1]
 
 
 def _class_name(error: BaseException) -> bytes:

@@ -37,11 +37,13 @@ class Progress:
 
     @classmethod
     def from_commit(cls, offset: int, metadata: str) -> Self:
-        ahead, at = [], offset
+        ahead, next_offset = [], offset
         if _METADATA.fullmatch(metadata):
             for skipped, done in re.findall(r"(\d+)\+(\d+)", metadata):
-                ahead.append(range(at + int(skipped), at + int(skipped) + int(done)))
-                at = ahead[-1].stop
+                ahead.append(
+                    range(next_offset + int(skipped), next_offset + int(skipped) + int(done))
+                )
+                next_offset = ahead[-1].stop
         return cls(offset, tuple(ahead))
 
     @property
@@ -52,10 +54,13 @@ class Progress:
         return _PREFIX + text if text else ""
 
     def is_done(self, offset: int) -> bool:
-        after = bisect_right(self.ahead, offset, key=lambda done: done.start)
-        return offset < self.offset or (after > 0 and offset in self.ahead[after - 1])
+        next_range_index = bisect_right(self.ahead, offset, key=lambda done: done.start)
+        return offset < self.offset or (
+            next_range_index > 0 and offset in self.ahead[next_range_index - 1]
+        )
 
     def with_done(self, offsets: range) -> Self:
+        """Return a copy in which the letters at `offsets` count as retried too."""
         if not offsets:
             return self
         merged = [range(self.offset)]

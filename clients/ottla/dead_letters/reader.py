@@ -74,8 +74,8 @@ class Reader(ClientContext):
 
         Partitions without a retry are absent.
         """
-        found = self.progress(topic, require_stable=require_stable)
-        return {key: progress.offset for key, progress in found.items()}
+        progress_by_partition = self.progress(topic, require_stable=require_stable)
+        return {key: progress.offset for key, progress in progress_by_partition.items()}
 
     def progress(
         self, topic: str, *, require_stable: bool = False
@@ -91,7 +91,7 @@ class Reader(ClientContext):
             return
         self._fetch_cluster.topic(key[0], wait_ms=0)
         self._fetcher.assign({key: offsets.start})
-        position, progress_ms = offsets.start, self._cluster.now_ms()
+        position, last_advance_ms = offsets.start, self._cluster.now_ms()
         while position < offsets.stop:
             try:
                 records = self._fetcher.poll(min(_RECORDS_MAX, len(offsets)), _WAIT_MS)
@@ -101,10 +101,10 @@ class Reader(ClientContext):
             for record in records:
                 if position <= record.offset < offsets.stop:
                     yield record
-            reached = self._fetcher.positions().get(key, position)
-            if reached > position:
-                position, progress_ms = reached, self._cluster.now_ms()
-            elif self._cluster.now_ms() - progress_ms > self._cluster.options.timeout_ms:
+            fetched_offset = self._fetcher.positions().get(key, position)
+            if fetched_offset > position:
+                position, last_advance_ms = fetched_offset, self._cluster.now_ms()
+            elif self._cluster.now_ms() - last_advance_ms > self._cluster.options.timeout_ms:
                 raise DeadlineError(
                     f"{partition_subject(*key)} returns no records at offset {position}; "
                     "run the command again"

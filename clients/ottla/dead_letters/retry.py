@@ -87,6 +87,10 @@ class Originals:
         return self._read_original(letter, failure, destination)
 
     def _destination(self, letter: ConsumerRecord, failure: Failure) -> TopicPartition:
+        """Return the partition that the letter names.
+
+        Raises UnsendableError if it is not allowed.
+        """
         topic = failure.topic
         if topic is None or topic_name_fault(topic):
             raise UnsendableError("the header of the original topic is missing or damaged")
@@ -113,6 +117,7 @@ class Originals:
     def _read_original(
         self, letter: ConsumerRecord, failure: Failure, key: TopicPartition
     ) -> Original:
+        """Read the original record from its topic, because the letter lacks a part of it."""
         offset = failure.offset
         if offset is None:
             raise UnsendableError("the header of the original offset is missing or damaged")
@@ -206,11 +211,13 @@ def retry(
         reader = stack.enter_context(Reader(bootstrap, options))
         originals_reader = stack.enter_context(Reader(bootstrap, options))
         ranges = reader.ranges(selection.topic, selection.partition)
-        if (chosen := selection.offsets) is not None:
+        if (selected_offsets := selection.offsets) is not None:
             ranges = {
-                (topic, index): range(offsets.start, min(offsets.stop, max(chosen[index]) + 1))
+                (topic, index): range(
+                    offsets.start, min(offsets.stop, max(selected_offsets[index]) + 1)
+                )
                 for (topic, index), offsets in ranges.items()
-                if chosen.get(index)
+                if selected_offsets.get(index)
             }
         group = retry_group(selection.topic)
         producer = None
@@ -272,8 +279,13 @@ def _plan_steps(
     retried: Mapping[TopicPartition, Progress],
     selection: Selection,
 ) -> Iterator[_Step]:
-    seen: OrderedDict[bytes, None] = OrderedDict()
-    count = 0
+    """Yield a step for each selected waiting letter, and one at the end of each partition.
+
+    A letter that cannot be sent ends the work on its partition, unless the selection skips such
+    letters.
+    """
+    sent_digests: OrderedDict[bytes, None] = OrderedDict()
+    letter_count = 0
     for key, offsets in ranges.items():
         progress = retried.get(key, Progress())
         # All letters from this offset up to the current one are done. It stays 0 until an
@@ -285,10 +297,10 @@ def _plan_steps(
             if not selection.has(letter):
                 done_from = letter.offset + 1
                 continue
-            if count == selection.letters_max:
+            if letter_count == selection.letters_max:
                 return
-            after = progress.with_done(range(done_from, letter.offset + 1))
-            if done_from and len(after.metadata) > METADATA_CHARACTERS_MAX:
+            progress_after = progress.with_done(range(done_from, letter.offset + 1))
+            if done_from and len(progress_after.metadata) > METADATA_CHARACTERS_MAX:
                 yield _Step(
                     key, progress, problem=Problem(key[1], letter.offset, _TOO_MANY_GAPS_MESSAGE)
                 )
@@ -298,17 +310,19 @@ def _plan_steps(
             except UnsendableError as error:
                 problem = Problem(letter.partition, letter.offset, str(error))
                 if not selection.skip_unsendable:
-                    before = progress if done_from else progress.with_done(range(letter.offset))
-                    yield _Step(key, before, problem=problem)
+                    progress_before = (
+                        progress if done_from else progress.with_done(range(letter.offset))
+                    )
+                    yield _Step(key, progress_before, problem=problem)
                     break
-                yield _Step(key, after, problem=problem)
+                yield _Step(key, progress_after, problem=problem)
             else:
-                if _add_if_new(seen, record):
-                    yield _Step(key, after, record)
+                if _add_if_new(sent_digests, record):
+                    yield _Step(key, progress_after, record)
                 else:
-                    yield _Step(key, after, is_duplicate=True)
-            progress = after
-            count += 1
+                    yield _Step(key, progress_after, is_duplicate=True)
+            progress = progress_after
+            letter_count += 1
         else:
             # Commit once more at the end of the partition. This moves the offset past a final
             # transaction marker, and renews the committed offset so that it does not expire.

@@ -175,12 +175,12 @@ def read_header(buffer: Buffer, position: int = 0) -> BatchHeader:
 
 def _short_header_error(buffer: Buffer, position: int) -> DecodeError:
     # Batches of the old formats may be shorter than a header of version 2.
-    available = max(0, len(buffer) - position)
-    if position >= 0 and available > MAGIC_POSITION:
+    bytes_left = max(0, len(buffer) - position)
+    if position >= 0 and bytes_left > MAGIC_POSITION:
         magic = buffer[position + MAGIC_POSITION]
         if magic != MAGIC:
             return _wrong_magic_error(magic)
-    return DecodeError(f"a record batch header has {HEADER_SIZE} bytes; {available} are left")
+    return DecodeError(f"a record batch header has {HEADER_SIZE} bytes; {bytes_left} are left")
 
 
 def _wrong_magic_error(magic: int) -> DecodeError:

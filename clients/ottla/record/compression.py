@@ -106,14 +106,17 @@ def compress(data: Buffer, codec: Compression, level: int | None = None) -> byte
 
 
 def _reads_back(packed: bytes, codec: Compression, data: Buffer) -> bool:
+    """Return whether `packed` decompresses to exactly `data`."""
     size = len(data)
     try:
-        found = decompress_to_view(packed, codec, size, expected_bytes=size)
+        decompressed = decompress_to_view(packed, codec, size, expected_bytes=size)
     except DecodeError:
         return False
     for start in range(0, size, _COMPARISON_CHUNK_BYTES):
         end = start + _COMPARISON_CHUNK_BYTES
-        if bytes(found[start:end]) != bytes(data[start:end]):  # views compare far more slowly
+        if bytes(decompressed[start:end]) != bytes(
+            data[start:end]
+        ):  # views compare far more slowly
             return False
     return True
 
@@ -258,10 +261,10 @@ def _lz4_block(plain: memoryview, level: int) -> Buffer:
     """
     frame = memoryview(cramjam.lz4.compress(plain, level=level))
     blocks = frame[len(_LZ4_HEADER) + (frame[4] & _LZ4_HAS_SIZE) :]
-    end = 4 + (int.from_bytes(blocks[:4], "little") & ~_LZ4_UNCOMPRESSED)
-    following = end + (4 if frame[4] & _LZ4_HAS_BLOCK_CHECKSUMS else 0)
-    if blocks[following : following + 4] == _LZ4_END:
-        return blocks[:end]
+    block_end = 4 + (int.from_bytes(blocks[:4], "little") & ~_LZ4_UNCOMPRESSED)
+    next_block_start = block_end + (4 if frame[4] & _LZ4_HAS_BLOCK_CHECKSUMS else 0)
+    if blocks[next_block_start : next_block_start + 4] == _LZ4_END:
+        return blocks[:block_end]
     block = bytes(cramjam.lz4.compress_block(plain, store_size=False))
     if len(block) < len(plain):
         return len(block).to_bytes(4, "little") + block

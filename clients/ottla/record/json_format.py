@@ -102,7 +102,7 @@ def json_line(fields: Mapping[str, Any]) -> bytes:
 
     It is safe to print on a terminal.
     """
-    text = _UNPRINTABLE.sub(lambda found: f"\\u{ord(found[0]):04x}", _ENCODER.encode(fields))
+    text = _UNPRINTABLE.sub(lambda match: f"\\u{ord(match[0]):04x}", _ENCODER.encode(fields))
     return text.encode() + b"\n"
 
 

@@ -26,7 +26,7 @@ def iter_spans(data: Buffer, header: BatchHeader) -> Iterator[RecordSpan]:
     """
     size = len(data)
     cursor = 0
-    previous = -1
+    previous_offset_delta = -1
     for _ in range(header.record_count):
         start = cursor
         try:
@@ -44,9 +44,9 @@ def iter_spans(data: Buffer, header: BatchHeader) -> Iterator[RecordSpan]:
             raise DecodeError("a record ends beyond its batch") from None
         if cursor + max(0, value_length) >= end or end > size:
             raise DecodeError(f"the record at byte {start} of a batch does not fit its length")
-        if not previous < offset_delta <= header.last_offset_delta:
-            raise DecodeError(f"offset delta {offset_delta} after {previous}")
-        previous = offset_delta
+        if not previous_offset_delta < offset_delta <= header.last_offset_delta:
+            raise DecodeError(f"offset delta {offset_delta} after {previous_offset_delta}")
+        previous_offset_delta = offset_delta
         yield start, end, offset_delta, timestamp_delta, key, value_length >= 0
         cursor = end
     if cursor != size:

@@ -56,10 +56,11 @@ def walk_records(
     cursor = 0
     step_end = _RECORDS_PER_STEP
     without_key = 0
-    without_timestamp = NO_TIMESTAMP - header.base_timestamp
-    previous = without_timestamp
-    lowest: int | None = None
-    highest = 0
+    # The timestamp delta of a record that has no timestamp.
+    no_timestamp_delta = NO_TIMESTAMP - header.base_timestamp
+    previous_delta = no_timestamp_delta
+    lowest_delta: int | None = None
+    highest_delta = 0
     number = 0
     try:
         for number in range(header.record_count):
@@ -86,14 +87,14 @@ def walk_records(
                 cursor += 2
             else:
                 delta, cursor = read_varint(data, cursor)
-            if delta != previous and delta != without_timestamp:
-                previous = delta
-                if lowest is None:
-                    lowest = highest = delta
-                elif delta > highest:
-                    highest = delta
-                elif delta < lowest:
-                    lowest = delta
+            if delta != previous_delta and delta != no_timestamp_delta:
+                previous_delta = delta
+                if lowest_delta is None:
+                    lowest_delta = highest_delta = delta
+                elif delta > highest_delta:
+                    highest_delta = delta
+                elif delta < lowest_delta:
+                    lowest_delta = delta
             if (byte := data[cursor]) < 0x80:
                 offset_delta = first_value[byte]
                 cursor += 1
@@ -126,6 +127,8 @@ def walk_records(
                 length, cursor = read_varint(data, cursor)
             if length >= 0:
                 cursor += length
+            # The key and the value are skipped. This byte begins the header count, and 0 means no
+            # headers.
             if data[cursor]:
                 cursor = _skip_headers(data, cursor, on_step)
             else:
@@ -138,12 +141,12 @@ def walk_records(
         ) from None
     if cursor != len(data):
         raise DecodeError(f"{len(data) - cursor} bytes are left over after the last record")
-    if lowest is None:
+    if lowest_delta is None:
         return Walk(NO_TIMESTAMP, NO_TIMESTAMP, without_key)
     base = header.base_timestamp
-    if base + lowest < _INT64_MIN or base + highest > _INT64_MAX:
+    if base + lowest_delta < _INT64_MIN or base + highest_delta > _INT64_MAX:
         raise DecodeError("a record's timestamp does not fit 64 bits")
-    return Walk(base + lowest, base + highest, without_key)
+    return Walk(base + lowest_delta, base + highest_delta, without_key)
 
 
 def _skip_headers(data: Buffer, cursor: int, on_step: Callable[[int], None]) -> int:
@@ -161,6 +164,7 @@ def _skip_headers(data: Buffer, cursor: int, on_step: Callable[[int], None]) -> 
         length, cursor = read_varint(data, cursor)
         if length < 0:
             raise DecodeError("a record header has no key")
+        # Skip the header's key, and read the length of its value.
         length, cursor = read_varint(data, cursor + length)
         if length > 0:
             cursor += length

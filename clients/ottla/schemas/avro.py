@@ -2,6 +2,9 @@
 
 The `avro_*` modules beside this one contain the types, the encoder, the decoder and the
 compatibility rules.
+
+A `Type` is one parsed Avro type. Its `parts` are the branches of a union or the item type of an
+array or a map, and its `source` is the JSON that defines it.
 """
 
 from __future__ import annotations
@@ -38,6 +41,8 @@ class AvroSchema(Schema):
     kind = "AVRO"
 
     def __init__(self, root: Type, defined: list[Type], misplaced: list[str], source: str) -> None:
+        # An attribute is misplaced if it stands beside a nested or named type, where it has no
+        # effect.
         self._misplaced_attribute_errors = misplaced[:1]
         self._source = source
         self._root = root
@@ -87,6 +92,7 @@ class AvroSchema(Schema):
     def encode(self, value: Any) -> bytes:
         data = Encoder().encode(self._root, value, self._root.name or "the value")
         if self._root.kind == "bytes":
+            # Remove the length prefix, a varint that ends with the first byte below 0x80.
             return data[next(at for at, byte in enumerate(data) if byte < 0x80) + 1 :]
         return data
 

@@ -3,6 +3,8 @@
 
 As in Confluent's registry, logical types are ignored, and names are compared without their
 namespace.
+
+The `parts` of a `Type` are the branches of a union, or the item type of an array or a map.
 """
 
 from __future__ import annotations
@@ -27,10 +29,10 @@ _PROMOTIONS: Final = {
 
 def incompatibilities(reader: Type, writer: Type) -> list[Incompatibility]:
     try:
-        found = _Comparison().compare(reader, writer)
+        problems = _Comparison().compare(reader, writer)
     except (RecursionError, OverflowError):
         return [TOO_COMPLEX]
-    return [problem.inside(reader.name or reader.kind) for problem in found]
+    return [problem.inside(reader.name or reader.kind) for problem in problems]
 
 
 class _Comparison:
@@ -42,6 +44,7 @@ class _Comparison:
 
     def __init__(self) -> None:
         self._results: dict[tuple[Type, Type], list[Incompatibility]] = {}
+        # For each union of the reader, its branches by their names and aliases.
         self._branches: dict[Type, dict[str, list[Type]]] = {}
         self._steps = 0
 
@@ -85,19 +88,20 @@ class _Comparison:
         return (problem.inside(step) for problem in self.compare(reader, writer))
 
     def _compare_union(self, reader: Type, writer: Type) -> list[Incompatibility]:
+        """Compare a writer that is no union with the matching branches of the reader's union."""
         if reader not in self._branches:
             self._branches[reader] = {}
             for part in reader.parts:
                 for key in (str(part), *part.aliases):
                     self._branches[reader].setdefault(key, []).append(part)
         keys = (str(writer), writer.full_name, *_PROMOTIONS.get(writer.kind, ()))
-        closest = None
+        first_problems = None
         for key in keys:
             for branch in self._branches[reader].get(key, ()):
-                if not (found := self.compare(branch, writer)):
+                if not (problems := self.compare(branch, writer)):
                     return []
-                closest = closest or found
-        return closest or [
+                first_problems = first_problems or problems
+        return first_problems or [
             Incompatibility(
                 "",
                 f"the union {reader} of the reader's schema lacks {writer} of the writer's schema",
@@ -125,16 +129,16 @@ class _Comparison:
                 "keep the size, or add a new field with a default",
                 "FIXED_SIZE_MISMATCH",
             )
-        missing = [symbol for symbol in writer.symbols if symbol not in reader.symbols]
+        missing_symbols = [symbol for symbol in writer.symbols if symbol not in reader.symbols]
         default = reader.source.get("default")
-        if missing and not (isinstance(default, str) and default in reader.symbols):
-            listed = ", ".join(missing[:10])[:300] + ", …" * (len(missing) > 10)
+        if missing_symbols and not (isinstance(default, str) and default in reader.symbols):
+            lacking = ", ".join(missing_symbols[:10])[:300] + ", …" * (len(missing_symbols) > 10)
             yield Incompatibility(
                 "",
-                f"{reader} of the reader's schema lacks {listed} of the writer's schema",
-                f'keep {listed}, or give the enum a "default"',
+                f"{reader} of the reader's schema lacks {lacking} of the writer's schema",
+                f'keep {lacking}, or give the enum a "default"',
                 "MISSING_ENUM_SYMBOLS",
-                f'first register a version in which the enum has a "default", then add {listed}',
+                f'first register a version in which the enum has a "default", then add {lacking}',
             )
         self._steps += len(writer.fields) + len(reader.fields) + len(writer.symbols) // 10
         writer_fields = {field.name: field for field in writer.fields}

@@ -125,9 +125,9 @@ def decode(data: bytes, read: Reader) -> str:
         text = json.dumps(_read_whole_value(source, read), ensure_ascii=False)
         if not source.has_branch:
             return text
-        named = WithBranches(text)
-        named.plain = json.dumps(_read_whole_value(_Input(data), read), ensure_ascii=False)
-        return named
+        with_branches = WithBranches(text)
+        with_branches.plain = json.dumps(_read_whole_value(_Input(data), read), ensure_ascii=False)
+        return with_branches
     except RecursionError:
         raise InvalidValue("the Avro value is nested too deeply") from None
 
@@ -139,6 +139,7 @@ def validate(data: bytes, read: Reader) -> None:
     more values, and the length of names is not limited.
     """
     source = _Input(data)
+    # The counters start below zero, which raises their limits.
     source.values = -4 * len(data)
     source.names = -(2**62)
     _read_whole_value(source, read)
@@ -191,6 +192,8 @@ def compile_reader(node: Type, records: dict[Type, Reader] | None = None) -> Rea
 
 
 def _compile_union(node: Type, parts: list[Reader]) -> Reader:
+    """Return the reader of a union whose values may need the name of their branch."""
+
     def read_union(source: _Input) -> Any:
         index, read, label = source.read_choice(branches)
         value = read(source)
@@ -200,12 +203,12 @@ def _compile_union(node: Type, parts: list[Reader]) -> Reader:
         source.has_branch = True
         return {label: value}
 
-    names = Counter(branch.name or branch.kind for branch in node.parts)
+    name_counts = Counter(branch.name or branch.kind for branch in node.parts)
     branches = [
         (
             index,
             parts[index],
-            (branch.name if names[branch.name] == 1 else branch.full_name) or branch.kind,
+            (branch.name if name_counts[branch.name] == 1 else branch.full_name) or branch.kind,
         )
         for index, branch in enumerate(node.parts)
     ]

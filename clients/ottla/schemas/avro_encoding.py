@@ -106,8 +106,8 @@ class Encoder:
         if self._steps > STEPS_MAX:
             return False
         self._steps += len(union.parts) // 16
-        for other, branch, candidate in _branch_candidates(union, value, False):
-            if other == index and candidate is value:
+        for tried_index, branch, candidate in _branch_candidates(union, value, False):
+            if tried_index == index and candidate is value:
                 break
             try:
                 self._out.clear()
@@ -150,6 +150,10 @@ class Encoder:
             raise _Mismatch(f"expected {expected}, not {excerpt(value)}") from None
 
     def _write_by_type(self, node: Type, value: Any, logical: str, is_default: bool) -> None:
+        """Write a value.
+
+        A bare ValueError means that it does not fit, and `_write` adds the message.
+        """
         is_number = isinstance(value, int | float | Decimal) and not isinstance(value, bool)
         match node.kind, value:
             case "union", _:
@@ -215,9 +219,13 @@ class Encoder:
                 raise _Mismatch(f"the field {excerpt(field.name)} is missing, and has no default")
 
     def _write_union(self, node: Type, value: Any, is_default: bool) -> None:
+        """Write the value with the first branch that fits.
+
+        If none fits, raise the error of the branch that the value was most likely meant for.
+        """
         self._steps += len(node.parts) // 16
         start = len(self._out)
-        closest = None
+        closest_error = None
         for index, branch, candidate in _branch_candidates(node, value, is_default):
             try:
                 self._write_long(index)
@@ -226,10 +234,10 @@ class Encoder:
                 del self._out[start:]
                 is_close = error.path or (branch.kind == "record" and isinstance(candidate, dict))
                 is_close = is_close or ("logicalType" in branch.source and candidate is not None)
-                is_deeper = closest is None or len(error.path) > len(closest.path)
+                is_deeper = closest_error is None or len(error.path) > len(closest_error.path)
                 if (is_close or error.is_close) and is_deeper:
-                    closest = error
-        raise closest or ValueError
+                    closest_error = error
+        raise closest_error or ValueError
 
     def _write_big_decimal(self, text: str) -> None:
         """Write a big-decimal.
@@ -273,26 +281,32 @@ def has_similar_branches(union: Type) -> bool:
 
 def _branch_candidates(union: Type, value: Any, is_default: bool) -> list[tuple[int, Type, Any]]:
     """Return each branch with its index and its value, in the order in which they are tried."""
-    plain = [(index, branch, value) for index, branch in enumerate(union.parts)]
+    plain_candidates = [(index, branch, value) for index, branch in enumerate(union.parts)]
     if is_default:
-        return plain
+        return plain_candidates
     if ranks := _BRANCH_RANKS.get(float if isinstance(value, Decimal) else type(value)):
-        plain.sort(key=lambda attempt: ranks.get(attempt[1].kind, 0))
+        plain_candidates.sort(key=lambda attempt: ranks.get(attempt[1].kind, 0))
     if not isinstance(value, dict) or len(value) != 1:
-        return plain
+        return plain_candidates
     [(label, inner)] = value.items()
-    named = [
+    named_candidates = [
         (index, branch, inner)
-        for index, branch, _ in plain
+        for index, branch, _ in plain_candidates
         if label == (branch.full_name or branch.kind)
     ]
-    named = named or [
-        (index, branch, inner) for index, branch, _ in plain if label == branch.name != ""
+    named_candidates = named_candidates or [
+        (index, branch, inner)
+        for index, branch, _ in plain_candidates
+        if label == branch.name != ""
     ]
     # The value has the form {"Name": inner}, which may be a named branch, or a map or record with
     # the key "Name". The decoder outputs named branches only for unions with similar branches. For
     # those, try the named branch first, so that the decoder's output is encoded correctly.
-    return named + plain if named and has_similar_branches(union) else plain + named
+    return (
+        named_candidates + plain_candidates
+        if named_candidates and has_similar_branches(union)
+        else plain_candidates + named_candidates
+    )
 
 
 def _parse_iso_time(text: str, logical: str) -> int:
@@ -334,6 +348,7 @@ def _decimal_limits(node: Type) -> tuple[int, int] | None:
 
 
 def _to_bytes(node: Type, value: Any, logical: str, is_default: bool) -> bytes:
+    """Return the content of a `bytes` or `fixed` value: a decimal, a UUID, hex, or a default."""
     if logical == "decimal" and (limits := _decimal_limits(node)):
         scale, digits = limits
         exact = Context(prec=digits, traps=[Inexact, InvalidOperation])

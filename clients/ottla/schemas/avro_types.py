@@ -44,6 +44,7 @@ class Type:
     parts: list[Type] = field(default_factory=list)
     """The branches of a union, or the one type in an array or a map."""
     depth: int = 1
+    """The levels of nested types, including this one."""
 
     @property
     def name(self) -> str:
@@ -84,14 +85,17 @@ def resolve(text: str, referenced: Iterable[str] = ()) -> Resolved:
 
 
 class _Resolver:
+    """Builds types from JSON, and remembers the named types for later references."""
+
     def __init__(self) -> None:
         self.named: dict[str, Type] = {}
         self.defined: list[Type] = []
         self.misplaced: list[str] = []
 
     def type(self, node: Any, namespace: str, where: str) -> Type:
+        """Return the type that the JSON `node` describes. `where` locates it in error messages."""
         if isinstance(node, list):
-            found = Type(
+            new_type = Type(
                 "union", {}, parts=[self.type(branch, namespace, where) for branch in node]
             )
         else:
@@ -104,22 +108,22 @@ class _Resolver:
                 return Type(kind, node)
             if kind in _ITEM_ATTRIBUTE:
                 item = _required_attribute(node, _ITEM_ATTRIBUTE[kind], object, where)
-                found = Type(kind, node, parts=[self.type(item, namespace, where)])
+                new_type = Type(kind, node, parts=[self.type(item, namespace, where)])
             elif kind in _CONTENT_ATTRIBUTE or kind == "error":
-                found = self._define(node, namespace, where)
-            elif known := self.named.get(f"{namespace}.{kind}") or self.named.get(kind):
+                new_type = self._define(node, namespace, where)
+            elif named_type := self.named.get(f"{namespace}.{kind}") or self.named.get(kind):
                 self._note_misplaced(node, where)
-                return known
+                return named_type
             else:
                 raise InvalidSchema(
                     f"{where}: there is no type {excerpt(kind)}; "
                     "define it before its first use, or add a reference to its subject"
                 )
-        inner = [*found.parts, *(member.type for member in found.fields)]
-        found.depth = 1 + max((part.depth for part in inner), default=0)
-        if found.depth > NESTING_MAX:
+        inner_types = [*new_type.parts, *(member.type for member in new_type.fields)]
+        new_type.depth = 1 + max((part.depth for part in inner_types), default=0)
+        if new_type.depth > NESTING_MAX:
             raise InvalidSchema(f"{where}: types are nested more than {NESTING_MAX} levels deep")
-        return found
+        return new_type
 
     def _note_misplaced(self, node: dict[str, Any], where: str) -> None:
         if others := [name for name in node if name != "type"]:
@@ -129,35 +133,38 @@ class _Resolver:
             )
 
     def _define(self, node: dict[str, Any], namespace: str, where: str) -> Type:
+        """Build and register a named type: a record, an enum or a fixed."""
         kind = "record" if node["type"] == "error" else node["type"]
         name = _required_attribute(node, "name", str, where)
         if node.get("namespace") is not None:
             namespace = _required_attribute(node, "namespace", str, where)
-        found = Type(kind, node, _qualified_name(name, namespace))
-        namespace, _, where = found.full_name.rpartition(".")
-        found.aliases = tuple(
+        named_type = Type(kind, node, _qualified_name(name, namespace))
+        namespace, _, where = named_type.full_name.rpartition(".")
+        named_type.aliases = tuple(
             _qualified_name(alias, namespace) for alias in _string_list(node, "aliases", where)
         )
         # Register the type before parsing its fields, which may refer to it.
-        self.named[found.full_name] = found
-        self.defined.append(found)
+        self.named[named_type.full_name] = named_type
+        self.defined.append(named_type)
         content = _required_attribute(
             node, _CONTENT_ATTRIBUTE[kind], int if kind == "fixed" else list, where
         )
         if kind == "enum":
             symbols = _string_list(node, "symbols", where)
-            found.symbols = {symbol: index for index, symbol in enumerate(symbols)}
+            named_type.symbols = {symbol: index for index, symbol in enumerate(symbols)}
         elif kind == "record":
             for field_source in content:
                 name = _required_attribute(field_source, "name", str, f"a field of {where}")
                 path = f"{where}.{name}"
-                inner = self.type(
+                field_type = self.type(
                     _required_attribute(field_source, "type", object, path), namespace, path
                 )
-                found.fields.append(
-                    Field(name, inner, _string_list(field_source, "aliases", path), field_source)
+                named_type.fields.append(
+                    Field(
+                        name, field_type, _string_list(field_source, "aliases", path), field_source
+                    )
                 )
-        return found
+        return named_type
 
 
 def _required_attribute(node: Any, name: str, expected: type, where: str) -> Any:

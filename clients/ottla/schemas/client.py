@@ -101,14 +101,14 @@ class RegistryClient:
         )
 
     def encoder(self, subject: str, version: int | None = None) -> Encoder:
-        found = self.version(subject, version)
+        registered = self.version(subject, version)
         try:
-            schema = parse_codec(found.kind, found.text, self.referenced(found))
+            schema = parse_codec(registered.kind, registered.text, self.referenced(registered))
         except InvalidSchema as error:
             raise ConfigError(
                 f"the schema of subject '{subject}' cannot be used: {error}"
             ) from None
-        return Encoder(subject, found.version, found.id, schema)
+        return Encoder(subject, registered.version, registered.id, schema)
 
     def alias_target(self, subject: str) -> str | None:
         """Return the subject of which `subject` is an alias, or None if it is not an alias."""
@@ -150,14 +150,14 @@ class RegistryClient:
     def referenced(self, schema: Registered) -> dict[str, str]:
         """Return the texts of all direct and indirect references, for `formats.parse`."""
         texts: dict[str, str] = {}
-        seen: set[str] = set()
+        seen_names: set[str] = set()
 
         def add(referrer: Registered) -> None:
             for name, subject, version in referrer.references:
-                if name not in seen and len(seen) <= REFERENCES_MAX:
-                    seen.add(name)
-                    add(found := self.version(full_name(subject, referrer.subject), version))
-                    texts[name] = found.text
+                if name not in seen_names and len(seen_names) <= REFERENCES_MAX:
+                    seen_names.add(name)
+                    add(registered := self.version(full_name(subject, referrer.subject), version))
+                    texts[name] = registered.text
 
         add(schema)
         return texts
@@ -166,10 +166,10 @@ class RegistryClient:
         self, method: str, *path: str | int, body: Any = None, **query: Any
     ) -> dict[str, Any]:
         """Send a request as `call` does, and return the response, which must be a JSON object."""
-        found = self.call(method, *path, body=body, **query)
-        if not isinstance(found, dict):
+        response = self.call(method, *path, body=body, **query)
+        if not isinstance(response, dict):
             raise self._not_a_registry_error()
-        return found
+        return response
 
     def call(self, method: str, *path: str | int, body: Any = None, **query: Any) -> Any:
         """Send a request, and return the JSON of its response.
@@ -193,12 +193,12 @@ class RegistryClient:
             problem = "refuses your login" if self._authorization else "needs a login; add --user"
             raise RegistryError(f"the schema registry at {self.url} {problem}", status)
         try:
-            found = json.loads(content)
+            response = json.loads(content)
         except (ValueError, RecursionError):
             raise self._not_a_registry_error(status) from None
         if status == 200:
-            return found
-        match found:
+            return response
+        match response:
             case {"error_code": int(code), "message": str(message)}:
                 # The message quotes names that users chose. Escape newlines, so that such a name
                 # cannot forge a line of output.
@@ -211,12 +211,12 @@ class RegistryClient:
         headers = {"Accept": _MEDIA_TYPE, "Content-Type": _MEDIA_TYPE}
         if self._authorization is not None:
             headers["Authorization"] = self._authorization
-        place, seconds = (self._host, self._port), self._timeout_seconds
+        address, seconds = (self._host, self._port), self._timeout_seconds
         try:
             connection = (
-                http.client.HTTPConnection(*place, timeout=seconds)
+                http.client.HTTPConnection(*address, timeout=seconds)
                 if self._tls is None
-                else http.client.HTTPSConnection(*place, timeout=seconds, context=self._tls)
+                else http.client.HTTPSConnection(*address, timeout=seconds, context=self._tls)
             )
             try:
                 connection.request(method, target, data, headers)
@@ -230,15 +230,15 @@ class RegistryClient:
                 f"cannot reach the schema registry at {self.url}: {reason}"
             ) from None
 
-    def _parse_registered(self, found: Any) -> Registered:
+    def _parse_registered(self, fields: Any) -> Registered:
         try:
             references = tuple(
                 (str(reference["name"]), str(reference["subject"]), int(reference["version"]))
-                for reference in found.get("references") or ()
+                for reference in fields.get("references") or ()
             )
-            place = str(found["subject"]), int(found["version"]), int(found["id"])
-            kind = str(found.get("schemaType") or "AVRO")
-            return Registered(*place, kind, str(found["schema"]), references, found)
+            subject_version_id = str(fields["subject"]), int(fields["version"]), int(fields["id"])
+            kind = str(fields.get("schemaType") or "AVRO")
+            return Registered(*subject_version_id, kind, str(fields["schema"]), references, fields)
         except (AttributeError, KeyError, TypeError, ValueError):
             raise self._not_a_registry_error() from None
 

@@ -30,14 +30,16 @@ def kind_of(text: str, name: str) -> str | None:
         return "PROTOBUF"
     with contextlib.suppress(RecursionError):
         try:
-            found = json.loads(text)
+            document = json.loads(text)
         except ValueError as error:
             raise ConfigError(f"{name} is neither JSON nor Protobuf: {error}") from None
-        if isinstance(found, str | list):
+        if isinstance(document, str | list):
             return "AVRO"
-        if isinstance(found, dict) and found.get("type") in _AVRO_TYPES:
+        if isinstance(document, dict) and document.get("type") in _AVRO_TYPES:
             return "AVRO"
-        if isinstance(found, dict) and (found.get("type") == "object" or _JSON_KEYWORDS & {*found}):
+        if isinstance(document, dict) and (
+            document.get("type") == "object" or _JSON_KEYWORDS & {*document}
+        ):
             return "JSON"
     return None
 

@@ -30,8 +30,10 @@ class Encoder:
         text = text.removeprefix(b"\xef\xbb\xbf").strip()
         is_stored_as_text = self.schema.kind == "JSON"
         try:
-            pairs = None if is_stored_as_text else _reject_duplicate_keys
-            value = json.loads(text.decode(), parse_float=parse_decimal, object_pairs_hook=pairs)
+            pairs_hook = None if is_stored_as_text else _reject_duplicate_keys
+            value = json.loads(
+                text.decode(), parse_float=parse_decimal, object_pairs_hook=pairs_hook
+            )
         except InvalidValue:
             raise
         except (ValueError, RecursionError) as error:
@@ -54,7 +56,7 @@ class Encoder:
 
 
 def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    if len(found := dict(pairs)) < len(pairs):
+    if len(json_object := dict(pairs)) < len(pairs):
         [(name, _)] = Counter(name for name, _ in pairs).most_common(1)
         raise InvalidValue(f"contains the field {excerpt(name)} more than once; remove one")
-    return found
+    return json_object

@@ -105,6 +105,10 @@ class JsonSchema(Schema):
         self._validator.validate(value, len(payload))
 
     def _graph(self) -> tuple[Subschema, Patterns]:
+        """Return the graph's root and its compiled patterns.
+
+        Raises InvalidSchema. The graph is cached, and so is the error message of an invalid schema.
+        """
         if self._graph_or_error is None:
             with needing_libraries(self.kind):
                 from ottla.schemas.json_schema_graph import link
@@ -131,7 +135,7 @@ def value_of(payload: bytes) -> Any:
     try:
         text = str(payload, "utf-8-sig")
         if "\\u" in text:
-            text = _SURROGATE.sub(lambda found: found[1] or r"\ufffd", text)
+            text = _SURROGATE.sub(lambda match: match[1] or r"\ufffd", text)
         return _DECODER.decode(text)
     except (ValueError, RecursionError) as error:
         raise InvalidValue(f"the value is not JSON: {str(error)[:200]}") from None

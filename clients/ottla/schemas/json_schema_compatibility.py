@@ -6,7 +6,9 @@ property may become required if it has a default, `oneOf` is treated as `anyOf`,
 ignored. By default, an object allows properties that it does not declare. Adding a property can
 therefore be incompatible, because old data may already have any value under that name.
 
-The writer is a tuple of *parts*: nodes that all apply to one value, with `allOf` flattened.
+The writer is a tuple of *parts*: nodes that all apply to one value, with `allOf` flattened. A
+node's *branches* are the alternatives of its `anyOf` or `oneOf`. A `Subschema` is a node, or the
+schema true or false. A node's `enum` maps a canonical text of each value to the value.
 
 The libraries that Ottla uses for JSON Schema validate values, and do not compare schemas.
 """
@@ -54,7 +56,10 @@ _REMOVE_ONLY_KEYWORDS: Final[dict[str, list[tuple[str, ...]]]] = {
     "string": [("pattern",)],
     "array": [("contains", "minContains", "maxContains")],
 }
-"""By type, the groups of keywords that may be removed, but neither added nor changed."""
+"""By type, the groups of keywords that may be removed, but neither added nor changed.
+
+The key "" stands for all types.
+"""
 
 
 def incompatibilities(
@@ -65,7 +70,7 @@ def incompatibilities(
     With `lenient`, a property is compared only if it is required, or if both sides declare it.
     """
     try:
-        found = _Comparison(reader[1] | writer[1], lenient).run(reader[0], writer[0])
+        problems = _Comparison(reader[1] | writer[1], lenient).run(reader[0], writer[0])
     except RecursionError:
         return [TOO_COMPLEX]
     except TimeoutError:
@@ -73,7 +78,7 @@ def incompatibilities(
             f"comparing two schemas took more than {SECONDS:g} seconds; "
             f"if that happens again, {TOO_COMPLEX.remedy}"
         ) from None
-    return [problem.inside("$") for problem in found]
+    return [problem.inside("$") for problem in problems]
 
 
 class _Comparison:
@@ -100,13 +105,13 @@ class _Comparison:
         A pair that is postponed because of `_DEPTH_MAX` is first assumed to be compatible. If it
         turns out to be incompatible, the comparison starts again.
         """
-        while not (found := self.compare([reader], [writer])) and self._postponed:
+        while not (problems := self.compare([reader], [writer])) and self._postponed:
             while self._postponed:
                 node, parts = self._postponed.pop()
                 if self._compare_parts((node,), parts):
                     self._postponed.clear()
                     self._forget_successes_after(0)
-        return found
+        return problems
 
     def compare(
         self, readers: Iterable[Subschema], writers: Iterable[Subschema]
@@ -114,7 +119,7 @@ class _Comparison:
         return self._compare_parts(_flatten_all_of(readers), _flatten_all_of(writers))
 
     def _compare_parts(self, readers: _Parts, writer: _Parts) -> list[Incompatibility]:
-        found: list[Incompatibility] = []
+        problems: list[Incompatibility] = []
         for reader in readers:
             self._deadline.check()
             pair = reader, writer
@@ -131,8 +136,8 @@ class _Comparison:
                     self._forget_successes_after(result_count)
                 self._depth -= 1
                 self._results[pair] = result
-            found += self._results[pair]
-        return list(dict.fromkeys(found))[:INCOMPATIBILITIES_MAX]
+            problems += self._results[pair]
+        return list(dict.fromkeys(problems))[:INCOMPATIBILITIES_MAX]
 
     def _forget_successes_after(self, count: int) -> None:
         """Forget the compatible results after the first `count` results.
@@ -151,21 +156,22 @@ class _Comparison:
         # First try the writer as a whole, without splitting it into its branches. In lenient mode,
         # that would skip the properties that only a branch declares, so it is always split.
         if branching_part is None or not (self._lenient or _branches(reader)):
-            found = list(islice(self._compare_keywords(reader, writer), INCOMPATIBILITIES_MAX))
-            if branching_part is None or not found:
-                return found
-        rest = [part for part in writer if part is not branching_part]
-        return self._compare_cases(reader, rest, _branches(branching_part))
+            problems = list(islice(self._compare_keywords(reader, writer), INCOMPATIBILITIES_MAX))
+            if branching_part is None or not problems:
+                return problems
+        other_parts = [part for part in writer if part is not branching_part]
+        return self._compare_cases(reader, other_parts, _branches(branching_part))
 
     def _compare_cases(
         self, reader: Node, writer: Sequence[Node], cases: Iterable[Subschema]
     ) -> list[Incompatibility]:
-        found = []
+        """Compare the reader with the writer once for each case, which narrows the writer."""
+        problems = []
         for case in cases:
-            found += self._compare_parts(
+            problems += self._compare_parts(
                 (reader,), tuple(dict.fromkeys([*writer, *_flatten_all_of([case])]))
             )
-        return found[:INCOMPATIBILITIES_MAX]
+        return problems[:INCOMPATIBILITIES_MAX]
 
     def _are_equal(self, first: Node, second: Node) -> bool:
         """Return whether two nodes are structurally equal, including all that they refer to."""
@@ -188,13 +194,14 @@ class _Comparison:
         return True
 
     def _compare_keywords(self, reader: Node, writer: _Parts) -> _Incompatibilities:
+        """Yield a problem for each keyword of the reader that rejects a value of the writer."""
         if _branches(reader):
             yield from self._compare_branches(reader, writer)
             return
         types = _allowed_types(writer)
-        if lost := types - _allowed_types([reader]):
-            yield _narrowed_type_problem(types, lost, _allowed_types([reader]))
-            types -= lost
+        if rejected_types := types - _allowed_types([reader]):
+            yield _narrowed_type_problem(types, rejected_types, _allowed_types([reader]))
+            types -= rejected_types
         if "enum" in reader and types:
             yield from _compare_enums(reader, writer, types)
         if types & {"integer", "number"}:
@@ -213,6 +220,7 @@ class _Comparison:
                 for part in writer
             ):
                 yield _stricter_keyword_problem(reader, writer, group[0])
+        # The sides are swapped: the writer must exclude all that the reader excludes.
         if "not" in reader and all(
             self.compare([part.get("not", False)], [reader["not"]]) for part in writer or [Node()]
         ):
@@ -231,6 +239,7 @@ class _Comparison:
         types = _allowed_types(writer)
         attempts = []
         branches = _branches(reader)
+        # Skip the branches whose discriminators share no value with the writer's.
         if types == {"object"}:
             tags = self._discriminators(writer)
             branches = [
@@ -275,12 +284,12 @@ class _Comparison:
         """
         for node in parts:
             if node not in self._discriminator_cache:
-                listed = {
+                enum_by_property = {
                     k: _enum_values(_flatten_all_of([v]))
                     for k, v in node.get("properties", {}).items()
                 }
                 self._discriminator_cache[node] = {
-                    name: set(values) for name, values in listed.items() if values
+                    name: set(values) for name, values in enum_by_property.items() if values
                 }
         return {
             name: values
@@ -333,13 +342,13 @@ class _Comparison:
             writers = [
                 subschema for part in writer for subschema in self._property_schemas(part, name)
             ]
-            found = list(self._compare_nested(f".{name[:200]}", readers, writers))
-            if found and False in readers:
+            problems = list(self._compare_nested(f".{name[:200]}", readers, writers))
+            if problems and False in readers:
                 yield _property_removed_problem(name)
-            elif found and not any(name in part.get("properties", ()) for part in writer):
+            elif problems and not any(name in part.get("properties", ()) for part in writer):
                 yield _property_added_problem(name)
             else:
-                yield from found
+                yield from problems
         yield from self._compare_undeclared(reader, writer)
         if "propertyNames" in reader:
             writers = [
@@ -348,8 +357,8 @@ class _Comparison:
             ]
             yield from self._compare_nested(".(names)", [reader["propertyNames"]], writers)
         for name, needed in reader.get("dependentRequired", {}).items():
-            given = (part.get("dependentRequired", {}).get(name, ()) for part in writer)
-            if set(needed).difference(required, *given):
+            writer_needs = (part.get("dependentRequired", {}).get(name, ()) for part in writer)
+            if set(needed).difference(required, *writer_needs):
                 yield _stricter_keyword_problem(reader, writer, "dependentRequired").inside(
                     f".{name}"
                 )
@@ -371,30 +380,35 @@ class _Comparison:
         return [_additional_properties(node, is_reader=is_reader)]
 
     def _declared_schemas(self, node: Node, name: str) -> list[Subschema]:
+        """Return the subschemas for a property from `patternProperties` and `properties`."""
         patterns = node.get("patternProperties", {}).items()
-        found = [
+        pattern_schemas = [
             schema for key, schema in patterns if self._patterns.matches(key, name, self._deadline)
         ]
-        return [*found, node["properties"][name]] if name in node.get("properties", ()) else found
+        return (
+            [*pattern_schemas, node["properties"][name]]
+            if name in node.get("properties", ())
+            else pattern_schemas
+        )
 
     def _compare_undeclared(self, reader: Node, writer: _Parts) -> _Incompatibilities:
         """Compare the properties that neither schema declares by name.
 
         Two different patterns are assumed to match no common name.
         """
-        rest = _additional_properties(reader, is_reader=True)
+        reader_additional = _additional_properties(reader, is_reader=True)
         patterns = (key for node in (reader, *writer) for key in node.get("patternProperties", ()))
         for pattern in (*dict.fromkeys(patterns), None):
-            wanted = reader.get("patternProperties", {}).get(pattern, rest)
-            given = [
+            reader_schema = reader.get("patternProperties", {}).get(pattern, reader_additional)
+            writer_schemas = [
                 part.get("patternProperties", {}).get(pattern, _additional_properties(part))
                 for part in writer
             ]
-            if self._lenient and (wanted is False or not _flatten_all_of(given)):
+            if self._lenient and (reader_schema is False or not _flatten_all_of(writer_schemas)):
                 continue
             step = ".*" if pattern is None else f".({pattern[:200]})"
-            found = list(self._compare_nested(step, [wanted], given))
-            if found and wanted is False:
+            problems = list(self._compare_nested(step, [reader_schema], writer_schemas))
+            if problems and reader_schema is False:
                 yield Incompatibility(
                     step,
                     "the writer's schema allows properties that it does not list, "
@@ -403,10 +417,14 @@ class _Comparison:
                     "ADDITIONAL_PROPERTIES_REMOVED",
                 )
             else:
-                yield from found
+                yield from problems
 
 
 def _flatten_all_of(schemas: Iterable[Subschema], *, with_empty: bool = False) -> _Parts:
+    """Return the nodes and all entries of their `allOf`.
+
+    Nodes without another keyword are left out, unless `with_empty` is set.
+    """
     seen: dict[Node, None] = {}
     waiting = list(schemas)[::-1]
     while waiting:
@@ -458,20 +476,21 @@ def _evaluators(node: Node, keyword: str, *, certain: bool = False) -> _Parts:
         return ()
     if certain:
         return _flatten_all_of(node.get("allOf", ()))
-    found = [node]
+    reached = [node]
     seen = {node}
-    for current in found:
-        fresh = [
+    for current in reached:
+        new_children = [
             child
             for child in same_value_nodes(current)
             if child not in seen and child is not current.get("not")
         ]
-        seen.update(fresh)
-        found += dict.fromkeys(fresh)
-    return tuple(found[1:])
+        seen.update(new_children)
+        reached += dict.fromkeys(new_children)
+    return tuple(reached[1:])
 
 
 def _relevant_nodes(reader: Node, writer: _Parts, keyword: str) -> _Parts:
+    """Return the reader, the writer's parts, and the `_evaluators` of those parts."""
     return (
         reader,
         *writer,
@@ -480,25 +499,27 @@ def _relevant_nodes(reader: Node, writer: _Parts, keyword: str) -> _Parts:
 
 
 def _additional_properties(node: Node, *, is_reader: bool = False) -> Subschema:
-    found: Subschema = node.get("unevaluatedProperties", True)
+    """Return the subschema for the properties that a node does not declare."""
+    fallback: Subschema = node.get("unevaluatedProperties", True)
     for evaluator in _evaluators(node, "unevaluatedProperties", certain=is_reader):
         if "additionalProperties" in evaluator or "unevaluatedProperties" in evaluator:
-            found = True
-    return cast(Subschema, node.get("additionalProperties", found))
+            fallback = True
+    return cast(Subschema, node.get("additionalProperties", fallback))
 
 
 def _item_schema(node: Node, index: int, *, is_reader: bool = False) -> Subschema:
-    found: Subschema = node.get("unevaluatedItems", True)
+    """Return the subschema that a node applies to the array item at `index`."""
+    fallback: Subschema = node.get("unevaluatedItems", True)
     for evaluator in (node, *_evaluators(node, "unevaluatedItems", certain=is_reader)):
-        takes_all = "items" in evaluator or (
+        evaluates_all = "items" in evaluator or (
             evaluator is not node and "unevaluatedItems" in evaluator
         )
-        if takes_all or index < len(evaluator.get("prefixItems", ())):
-            found = True
+        if evaluates_all or index < len(evaluator.get("prefixItems", ())):
+            fallback = True
         if "contains" in evaluator and not is_reader:
-            found = True
+            fallback = True
     prefix = node.get("prefixItems", ())
-    return cast(Subschema, prefix[index] if index < len(prefix) else node.get("items", found))
+    return cast(Subschema, prefix[index] if index < len(prefix) else node.get("items", fallback))
 
 
 def _enum_values(parts: Iterable[Node]) -> dict[str, Any] | None:
@@ -530,8 +551,8 @@ def _allowed_types(parts: Iterable[Node]) -> set[str]:
 def _describe_types(types: set[str]) -> str:
     if len(types) == len(_TYPES):
         return "any type"
-    shown = types - {"integer"} if "number" in types else types
-    return " or ".join(kind for kind in _TYPES if kind in shown) or "nothing"
+    named_types = types - {"integer"} if "number" in types else types
+    return " or ".join(kind for kind in _TYPES if kind in named_types) or "nothing"
 
 
 def _narrowed_type_problem(written: set[str], lost: set[str], allowed: set[str]) -> Incompatibility:
@@ -552,15 +573,19 @@ def _compare_enums(reader: Node, writer: _Parts, types: set[str]) -> _Incompatib
     if values is None:
         yield _stricter_keyword_problem(reader, writer, "enum")
         return
-    lost = [v for key, v in values.items() if key not in reader["enum"] and _type_of(v) in types]
-    if lost:
-        listed = ", ".join(map(excerpt, lost[:10])) + ", …" * (len(lost) > 10)
+    rejected_values = [
+        v for key, v in values.items() if key not in reader["enum"] and _type_of(v) in types
+    ]
+    if rejected_values:
+        rejected_text = ", ".join(map(excerpt, rejected_values[:10])) + ", …" * (
+            len(rejected_values) > 10
+        )
         yield Incompatibility(
             "",
-            f"the writer's schema allows {listed}, but the reader's schema does not",
-            f"keep {listed} among the values",
+            f"the writer's schema allows {rejected_text}, but the reader's schema does not",
+            f"keep {rejected_text} among the values",
             "ENUM_ARRAY_NARROWED",
-            f"leave {listed} out",
+            f"leave {rejected_text} out",
         )
 
 
@@ -571,14 +596,19 @@ def _compare_numbers(reader: Node, writer: _Parts, types: set[str]) -> _Incompat
     ):
         # Of two equal bounds, the exclusive one is tighter and sorts first.
         keys = (exclusive, inclusive)
-        given = [(sign * part[k], k == inclusive) for part in writer for k in keys if k in part]
+        writer_bounds = [
+            (sign * part[k], k == inclusive) for part in writer for k in keys if k in part
+        ]
+        # The writer allows only integers, so each bound becomes an inclusive integer bound.
         if "number" not in types:
-            given = [
-                (bound // 1 if closed else -(-bound // 1) - 1, True) for bound, closed in given
+            writer_bounds = [
+                (bound // 1 if closed else -(-bound // 1) - 1, True)
+                for bound, closed in writer_bounds
             ]
         for key in keys:
             if key in reader and not any(
-                g <= (sign * reader[key], key == inclusive) for g in given
+                writer_bound <= (sign * reader[key], key == inclusive)
+                for writer_bound in writer_bounds
             ):
                 yield _stricter_keyword_problem(reader, writer, key)
     if "multipleOf" in reader:
@@ -590,10 +620,10 @@ def _compare_numbers(reader: Node, writer: _Parts, types: set[str]) -> _Incompat
 
 def _compare_size_bound(reader: Node, writer: _Parts, key: str) -> _Incompatibilities:
     sign = 1 if key.startswith("max") else -1
-    given = [part[key] for part in writer if key in part]
+    writer_bounds = [part[key] for part in writer if key in part]
     if sign < 0:
-        given.append(0)  # every size has the implicit minimum 0
-    if key in reader and not any(sign * bound <= sign * reader[key] for bound in given):
+        writer_bounds.append(0)  # every size has the implicit minimum 0
+    if key in reader and not any(sign * bound <= sign * reader[key] for bound in writer_bounds):
         yield _stricter_keyword_problem(reader, writer, key)
 
 
@@ -602,8 +632,8 @@ def _stricter_keyword_problem(reader: Node, writer: _Parts, key: str) -> Incompa
         return f'"{key}"' + ("" if isinstance(value, dict) else f": {excerpt(value)}")
 
     code = "".join(f"_{letter}" if letter.isupper() else letter for letter in key).upper()
-    given = [part[key] for part in writer if key in part]
-    if not given:
+    writer_values = [part[key] for part in writer if key in part]
+    if not writer_values:
         reason = f"the reader's schema has {shown(reader[key])}, but the writer's schema does not"
         return Incompatibility(
             "", reason, f'remove "{key}"', f"{code}_ADDED", f"keep {shown(reader[key])}"
@@ -617,8 +647,8 @@ def _stricter_keyword_problem(reader: Node, writer: _Parts, key: str) -> Incompa
     return Incompatibility(
         "",
         f"{shown(reader[key])} of the reader's schema rejects values "
-        f"that {shown(given[0])} of the writer's schema allows",
-        f"keep {shown(given[0])}, or remove it",
+        f"that {shown(writer_values[0])} of the writer's schema allows",
+        f"keep {shown(writer_values[0])}, or remove it",
         f"{code}_{change}",
         f"keep {shown(reader[key])}",
     )

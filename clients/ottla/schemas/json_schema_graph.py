@@ -120,13 +120,21 @@ def link(
 
 def same_value_nodes(node: Node) -> Iterator[Node]:
     """Return the nodes that apply to the same value as `node`."""
-    found = [node.get(keyword) for keyword in ("not", "if", "then", "else")]
-    found += [schema for keyword in ("allOf", "anyOf", "oneOf") for schema in node.get(keyword, ())]
-    found += node.get("dependentSchemas", {}).values()
-    return (schema for schema in found if isinstance(schema, Node))
+    subschemas = [node.get(keyword) for keyword in ("not", "if", "then", "else")]
+    subschemas += [
+        schema for keyword in ("allOf", "anyOf", "oneOf") for schema in node.get(keyword, ())
+    ]
+    subschemas += node.get("dependentSchemas", {}).values()
+    return (schema for schema in subschemas if isinstance(schema, Node))
 
 
 class _Linker:
+    """Builds the graph.
+
+    `_node_for` creates an empty node, and `_fill_node` fills it later, so that references may form
+    cycles.
+    """
+
     def __init__(self, document: Any, references: Mapping[str, Any], patterns: Patterns) -> None:
         self.patterns = patterns
         self._document = document
@@ -147,6 +155,8 @@ class _Linker:
         while self._waiting:
             self._deadline.check()
             self._fill_node(*self._waiting.pop())
+        # Reject a cycle of nodes that all apply to the same value, since its validation would never
+        # end.
         order: graphlib.TopologicalSorter[Node] = graphlib.TopologicalSorter()
         for node in self._nodes.values():
             for part in (node, *node.get("allOf", ())):
@@ -168,7 +178,7 @@ class _Linker:
             resource = _resource(document, self._drafts[id(document)])
             resources[name] = resources[urljoin(base, name)] = resource
         resources[base] = _resource(self._document, self._draft)
-        by_end = {"/" + name.lstrip("./"): resources[name] for name in self._references}
+        resource_by_suffix = {"/" + name.lstrip("./"): resources[name] for name in self._references}
 
         def retrieve(uri: str) -> Any:
             """Return the reference whose name is a suffix of `uri`, or else a draft's metaschema.
@@ -176,8 +186,12 @@ class _Linker:
             A suffix is enough because a `$ref` is resolved against the `$id` of its schema, which
             turns the plain name of a reference into a full URL.
             """
-            ends = [end for end in by_end if f"/{uri}".endswith(end)]
-            return by_end[max(ends, key=len)] if ends else jsonschema_specifications.REGISTRY[uri]
+            suffixes = [suffix for suffix in resource_by_suffix if f"/{uri}".endswith(suffix)]
+            return (
+                resource_by_suffix[max(suffixes, key=len)]
+                if suffixes
+                else jsonschema_specifications.REGISTRY[uri]
+            )
 
         registry: Any = referencing.Registry(retrieve=retrieve)  # type: ignore[call-arg]
         registry = registry.with_resources(resources.items())
@@ -196,21 +210,21 @@ class _Linker:
 
     def _resolve_reference(self, reference: str, resolver: Any, draft: int) -> Subschema:
         try:
-            found = resolver.lookup(reference)
+            target = resolver.lookup(reference)
         except referencing.exceptions.Unresolvable:
             remedy = "correct it"
             if not reference.startswith("#"):
                 remedy = "nothing is fetched, so register that schema and add it as a reference"
             raise InvalidSchema(f"$ref {excerpt(reference)} leads nowhere; {remedy}") from None
         with suppress(referencing.exceptions.Unresolvable):
-            document = found.resolver.lookup("#").contents
+            document = target.resolver.lookup("#").contents
             draft = self._drafts.get(id(document)) or _draft_of(document, draft)
-        if id(found.contents) not in self._nodes:
+        if id(target.contents) not in self._nodes:
             self._deadline.check()
             _check_against_metaschema(
-                found.contents, draft, f"the target of $ref {excerpt(reference)}"
+                target.contents, draft, f"the target of $ref {excerpt(reference)}"
             )
-        return self._node_for(found.contents, found.resolver, draft)
+        return self._node_for(target.contents, target.resolver, draft)
 
     def _fill_node(self, source: dict[str, Any], resolver: Any, draft: int) -> None:
         def child(subschema: Any) -> Subschema:
@@ -254,6 +268,7 @@ class _Linker:
 
 
 def _upgrade_keywords(source: dict[str, Any], draft: int) -> dict[str, Any]:
+    """Return a schema of `draft` with its keywords rewritten as those of 2020-12."""
     if draft <= 7 and "$ref" in source:
         return {"$ref": source["$ref"]}
     source = {
@@ -273,8 +288,8 @@ def _upgrade_keywords(source: dict[str, Any], draft: int) -> dict[str, Any]:
 
 
 def _draft_of(document: Any, default: int) -> int:
-    found = isinstance(document, dict) and _DRAFT.search(str(document.get("$schema")))
-    return int(found[1] or found[2]) if found else default
+    draft_match = isinstance(document, dict) and _DRAFT.search(str(document.get("$schema")))
+    return int(draft_match[1] or draft_match[2]) if draft_match else default
 
 
 def _detect_later_draft(document: Any) -> int | None:
@@ -307,8 +322,8 @@ def _detect_later_draft(document: Any) -> int | None:
 def _id_of(document: Any, draft: int) -> str:
     if not isinstance(document, dict):
         return ""
-    found = document.get("id" if draft == 4 else "$id")
-    return found.partition("#")[0] if isinstance(found, str) else ""
+    schema_id = document.get("id" if draft == 4 else "$id")
+    return schema_id.partition("#")[0] if isinstance(schema_id, str) else ""
 
 
 def _resource(document: Any, draft: int) -> Any:

@@ -97,22 +97,26 @@ class Patterns:
 def _translate(pattern: str) -> tuple[str, int]:
     """Return the pattern in the syntax of `regex`, and its unrolled size."""
     pieces = []
-    groups = [0]  # the size of each open group
-    last = 0  # the size of what a repeat applies to
-    for found in _TOKEN.finditer(pattern):
-        token = found[0]
+    group_sizes = [0]  # the size of each open group
+    last_size = 0  # the size of what a repeat applies to
+    for token_match in _TOKEN.finditer(pattern):
+        token = token_match[0]
         if token == "(?":
-            raise ValueError(f"the group at position {found.start()} is of an unknown kind")
-        if found["count"] or token == "+":
-            more = last * int(found["count"] or 1)
-            groups[-1] += more
-            last += more
+            raise ValueError(f"the group at position {token_match.start()} is of an unknown kind")
+        if token_match["count"] or token == "+":
+            added_size = last_size * int(token_match["count"] or 1)
+            group_sizes[-1] += added_size
+            last_size += added_size
         elif token[0] == "(":
-            groups += [] if token[-1] == ")" else [0]
+            group_sizes += [] if token[-1] == ")" else [0]
         elif token not in "*?":
-            last = groups.pop() + 1 if token == ")" and len(groups) > 1 else len(token) // 8 + 1
-            groups[-1] += last
-        if groups[-1] > UNROLLED_MAX:
+            last_size = (
+                group_sizes.pop() + 1
+                if token == ")" and len(group_sizes) > 1
+                else len(token) // 8 + 1
+            )
+            group_sizes[-1] += last_size
+        if group_sizes[-1] > UNROLLED_MAX:
             break
         if token[0] == "[" and token not in _PYTHON_REGEX_BY_TOKEN:
             inner = _CHARACTER_CLASS_TOKEN.sub(
@@ -121,7 +125,7 @@ def _translate(pattern: str) -> tuple[str, int]:
             pieces.append("[" + inner)
         else:
             pieces.append(_PYTHON_REGEX_BY_TOKEN.get(token) or _escape(token))
-    return "".join(pieces), sum(groups)
+    return "".join(pieces), sum(group_sizes)
 
 
 def _escape(token: str) -> str:

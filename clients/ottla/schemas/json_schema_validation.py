@@ -53,6 +53,7 @@ _PYTHON_KEYWORDS: Final = frozenset(
 _APPLICATORS: Final = frozenset(
     (*SINGLE_SCHEMA_KEYWORDS, *SCHEMA_MAP_KEYWORDS, *SCHEMA_LIST_KEYWORDS)
 )
+"""The keywords whose values contain further schemas."""
 _ITERATING_KEYWORDS: Final = ("items", "contains", "additionalProperties")
 
 _Path = tuple[str | int, ...]
@@ -106,15 +107,20 @@ class Validator:
 
     def tree(self, root: Subschema, depth: int) -> Any:
         """Return the library's validator for `root` and at most `depth` levels below it."""
-        if (found := self._trees.get((root, depth))) is None:
-            found = self._trees[root, depth] = jsonschema_rs.Draft202012Validator(
+        if (compiled := self._trees.get((root, depth))) is None:
+            compiled = self._trees[root, depth] = jsonschema_rs.Draft202012Validator(
                 root if isinstance(root, bool) else self._build_tree(root, depth, [_TREE_SIZE_MAX]),
                 keywords={"nextTree": _SubtreeValidationKeyword, "ownKeywords": _PythonKeywords},
                 offline=True,
             )
-        return found
+        return compiled
 
     def _build_tree(self, node: Node, depth: int, size_left: list[int]) -> dict[str, Any]:
+        """Return `node` as a schema for the library, with `nextTree` where the tree ends.
+
+        `size_left` has one number, the remaining size of the tree, which the recursive calls share.
+        """
+
         def child(schema: Subschema, *, is_in_loop: bool = False) -> Any:
             if isinstance(schema, Node) and len(schema) == len(schema.get("allOf", ())) == 1:
                 schema = schema["allOf"][0]  # a bare $ref needs no call of its own
@@ -161,6 +167,7 @@ class _Check:
     """
 
     def fits(self, schema: Subschema, value: Any) -> bool:
+        """Return whether the value is valid. Raises TimeoutError at the deadline."""
         self.deadline.check()
         is_valid: bool = self.validator.tree(schema, _TREE_DEPTH_MAX).is_valid(value)
         if self.interruption:
@@ -175,6 +182,8 @@ class _Check:
         if branches := schema.get("anyOf") or schema.get("oneOf"):
             return self._closest_branch_fault(branches, value, path)
         if custom_fault := next(self.python_keyword_faults(schema, value), None):
+            # A string is the reason. A tuple has a member's key and the schema that the member
+            # violates.
             if isinstance(custom_fault, str):
                 return _Fault(path, custom_fault)
             return self.explain(custom_fault[1], value[custom_fault[0]], (*path, custom_fault[0]))
@@ -331,6 +340,8 @@ class _SubtreeValidationKeyword:
 
 
 class _PythonKeywords(_SubtreeValidationKeyword):
+    """The custom keyword `ownKeywords`, which checks a node's `_PYTHON_KEYWORDS`."""
+
     def _is_valid(self, check: _Check, value: Any) -> bool:
         return not any(check.python_keyword_faults(self._node, value))
 

@@ -55,12 +55,12 @@ def refuse_repeated_keys(text: str) -> None:
     """
 
     def to_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        found: dict[str, Any] = {}
+        json_object: dict[str, Any] = {}
         for key, value in pairs:
-            if key in found and found[key] != value:
+            if key in json_object and json_object[key] != value:
                 raise InvalidSchema(f"an object has two values for {excerpt(key)}; remove one")
-            found[key] = value
-        return found
+            json_object[key] = value
+        return json_object
 
     text = _STRING_OR_COMMENT.sub(_blank_comment, text.removeprefix("\ufeff"))
     json.loads(text, object_pairs_hook=to_object)
@@ -83,8 +83,8 @@ def excerpt(value: Any) -> str:
     return text.encode(errors="replace").decode()
 
 
-def _blank_comment(found: re.Match[str]) -> str:
-    return found[0] if found[0][0] == '"' else _NOT_LINE_END.sub(" ", found[0])
+def _blank_comment(match: re.Match[str]) -> str:
+    return match[0] if match[0][0] == '"' else _NOT_LINE_END.sub(" ", match[0])
 
 
 def _parse_finite_float(text: str) -> float:

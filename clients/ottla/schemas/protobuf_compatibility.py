@@ -41,26 +41,32 @@ def incompatibilities(reader: FileDescriptor, writer: FileDescriptor) -> Iterato
         )
         return
     pairs: _Pairs = []
-    readable = {
+    reader_messages = {
         message.full_name: message for message in messages(reader.message_types_by_name.values())
     }
-    for written in messages(writer.message_types_by_name.values()):
-        if read := readable.get(written.full_name):
-            pairs.append((read, written))
-        elif not written.containing_type or written.containing_type.full_name in readable:
+    for writer_message in messages(writer.message_types_by_name.values()):
+        if reader_message := reader_messages.get(writer_message.full_name):
+            pairs.append((reader_message, writer_message))
+        elif (
+            not writer_message.containing_type
+            or writer_message.containing_type.full_name in reader_messages
+        ):
             yield Incompatibility(
-                _element_path(written),
+                _element_path(writer_message),
                 "the writer's schema has this message, but the reader's schema does not",
                 "keep the message, since records may be of this type",
                 "MESSAGE_REMOVED",
                 "define the new message in another file, and import it as a reference",
             )
-    seen = set()
-    for read, written in pairs:  # `_compare_fields` appends the message types of fields to `pairs`.
-        if (names := (read.full_name, written.full_name)) not in seen:
-            seen.add(names)
-            yield from _compare_fields(read, written, pairs)
-            yield from _compare_oneofs(read, written)
+    compared_names = set()
+    for (
+        reader_message,
+        writer_message,
+    ) in pairs:  # `_compare_fields` appends the message types of fields to `pairs`.
+        if (names := (reader_message.full_name, writer_message.full_name)) not in compared_names:
+            compared_names.add(names)
+            yield from _compare_fields(reader_message, writer_message, pairs)
+            yield from _compare_oneofs(reader_message, writer_message)
 
 
 def messages(outermost: Iterable[Descriptor]) -> Iterator[Descriptor]:
@@ -79,28 +85,30 @@ def _compare_fields(
     reader: Descriptor, writer: Descriptor, pairs: _Pairs
 ) -> Iterator[Incompatibility]:
     moved = []
-    for read in reader.fields:
-        written = writer.fields_by_number.get(read.number)
-        if written and (problem := _compare_field_types(read, written, pairs)):
+    for reader_field in reader.fields:
+        writer_field = writer.fields_by_number.get(reader_field.number)
+        if writer_field and (problem := _compare_field_types(reader_field, writer_field, pairs)):
             yield problem
-        if read.is_required and not (written and written.is_required):
+        if reader_field.is_required and not (writer_field and writer_field.is_required):
             yield Incompatibility(
-                _element_path(read),
+                _element_path(reader_field),
                 "the reader's schema requires this field, but the writer's schema does not",
                 "make the field optional",
                 "REQUIRED_FIELD_ADDED",
                 "keep the field, and keep it required",
             )
-        if (namesake := writer.fields_by_name.get(read.name)) and namesake.number != read.number:
-            moved.append((read, namesake))
+        if (
+            namesake := writer.fields_by_name.get(reader_field.name)
+        ) and namesake.number != reader_field.number:
+            moved.append((reader_field, namesake))
     if moved:
         yield from _check_renumbered_fields(
             moved, _reserved_ranges(reader), _reserved_ranges(writer)
         )
-    for written in writer.fields:
-        if written.is_required and written.number not in reader.fields_by_number:
+    for writer_field in writer.fields:
+        if writer_field.is_required and writer_field.number not in reader.fields_by_number:
             yield Incompatibility(
-                _element_path(written),
+                _element_path(writer_field),
                 "the writer's schema requires this field, but the reader's schema does not have it",
                 "keep the field; it may become optional",
                 "REQUIRED_FIELD_REMOVED",
@@ -110,26 +118,29 @@ def _compare_fields(
 
 def _check_renumbered_fields(
     moved: list[tuple[FieldDescriptor, FieldDescriptor]],
-    by_reader: list[range],
-    by_writer: list[range],
+    reserved_by_reader: list[range],
+    reserved_by_writer: list[range],
 ) -> Iterator[Incompatibility]:
     """Report the fields whose number has changed, since such a field loses its data.
 
     A reserved number shows that the change is intended.
+
+    `moved` has pairs of the reader's and the writer's field. The other arguments are the numbers
+    that each side has reserved.
     """
-    for read, written in moved:
+    for reader_field, writer_field in moved:
         if not (
-            any(written.number in numbers for numbers in by_reader)
-            or any(read.number in numbers for numbers in by_writer)
+            any(writer_field.number in numbers for numbers in reserved_by_reader)
+            or any(reader_field.number in numbers for numbers in reserved_by_writer)
         ):
             remedy = "keep the number {0}, or add `reserved {0};` to give up the field's data"
             yield Incompatibility(
-                _element_path(read),
-                f"the field has the number {read.number} in the reader's schema, "
-                f"but {written.number} in the writer's schema",
-                remedy.format(written.number),
+                _element_path(reader_field),
+                f"the field has the number {reader_field.number} in the reader's schema, "
+                f"but {writer_field.number} in the writer's schema",
+                remedy.format(writer_field.number),
                 "FIELD_NUMBER_CHANGED",
-                remedy.format(read.number),
+                remedy.format(reader_field.number),
             )
 
 
@@ -140,12 +151,20 @@ def _reserved_ranges(message: Descriptor) -> list[range]:
 
 
 def _compare_field_types(
-    read: FieldDescriptor, written: FieldDescriptor, pairs: _Pairs
+    reader_field: FieldDescriptor, writer_field: FieldDescriptor, pairs: _Pairs
 ) -> Incompatibility | None:
-    reader_message, writer_message = read.message_type, written.message_type
-    if reader_message and writer_message and read.type == written.type:
+    """Return the incompatibility of two fields' types, or None.
+
+    If both are messages that must be compared, they are appended to `pairs`.
+    """
+    reader_message, writer_message = reader_field.message_type, writer_field.message_type
+    if reader_message and writer_message and reader_field.type == writer_field.type:
         if is_map_entry(reader_message) or is_map_entry(writer_message):
-            code = "" if read.is_repeated and written.is_repeated else "FIELD_KIND_CHANGED"
+            code = (
+                ""
+                if reader_field.is_repeated and writer_field.is_repeated
+                else "FIELD_KIND_CHANGED"
+            )
         else:
             code = (
                 ""
@@ -157,19 +176,21 @@ def _compare_field_types(
             return None
     elif reader_message or writer_message:
         code = "FIELD_KIND_CHANGED"
-    elif _compatible_types(read) != _compatible_types(written):
+    elif _compatible_types(reader_field) != _compatible_types(writer_field):
         code = "FIELD_SCALAR_KIND_CHANGED"
-    elif read.is_repeated != written.is_repeated and "string" not in _compatible_types(read):
+    elif reader_field.is_repeated != writer_field.is_repeated and "string" not in _compatible_types(
+        reader_field
+    ):
         code = "FIELD_NUMERIC_LABEL_CHANGED"  # Repeated numbers may be packed.
     else:
         return None
     return Incompatibility(
-        _element_path(read),
-        f"field {read.number} is {_declared_type(read)} in the reader's schema, "
-        f"but {_declared_type(written)} in the writer's schema",
-        f"keep the type {_declared_type(written)}, {_NEW_FIELD_ADVICE}",
+        _element_path(reader_field),
+        f"field {reader_field.number} is {_declared_type(reader_field)} in the reader's schema, "
+        f"but {_declared_type(writer_field)} in the writer's schema",
+        f"keep the type {_declared_type(writer_field)}, {_NEW_FIELD_ADVICE}",
         code,
-        f"keep the type {_declared_type(read)}, {_NEW_FIELD_ADVICE}",
+        f"keep the type {_declared_type(reader_field)}, {_NEW_FIELD_ADVICE}",
     )
 
 

@@ -53,13 +53,13 @@ def compile_file(text: str, imports: tuple[bytes, ...]) -> FileDescriptorProto:
 
     Raises InvalidSchema. `imports` are the descriptors of all direct and indirect imports.
     """
-    known = FileDescriptorSet(file=map(FileDescriptorProto.FromString, imports))
+    import_set = FileDescriptorSet(file=map(FileDescriptorProto.FromString, imports))
     try:
         with tempfile.TemporaryDirectory(prefix="ottla-", ignore_cleanup_errors=True) as name:
             folder = Path(name)
             (folder / "source").mkdir()
             (folder / "source" / FILE_NAME).write_bytes(text.encode(errors="replace"))
-            (folder / "imports").write_bytes(known.SerializeToString())
+            (folder / "imports").write_bytes(import_set.SerializeToString())
             if errors := _worker.run(folder):
                 if errors[0].startswith(("result: ", "imports: ")):  # such as a full disk
                     raise OSError(errors[0])

@@ -126,6 +126,8 @@ class Files:
         return imported
 
     def _load_import(self, name: str, path: tuple[str, ...]) -> None:
+        # The pattern matches Google's well-known files. Group 1 is set for those in
+        # google/protobuf/.
         google = GOOGLE.fullmatch(name)
         # A user's own copy of a file in google/protobuf/ is ignored, because the JSON mapping of
         # these types depends on their real fields.
@@ -138,6 +140,7 @@ class Files:
             self._add(name, file.serialized_pb, imported)
         elif name in self._references:
             self._load(self._references[name], path)
+        # `TEXTS` has the other files that need no reference, such as Confluent's.
         elif name in TEXTS:
             self._load(TEXTS[name], path)
         else:
@@ -185,8 +188,8 @@ def _from_base64(text: str) -> FileDescriptorProto | None:
 
 def _preprocess(text: str, path: tuple[str, ...]) -> tuple[str, list[str]]:
     """Return the text for protoc, with the same line numbers, and the names of its imports."""
-    names, pieces = [], []
-    depth = copied = 0
+    import_names, pieces = [], []
+    depth = copied_end = 0
     importing = uses_meta = False
     for token in _TOKEN.finditer(text):
         match token.lastgroup:
@@ -198,11 +201,11 @@ def _preprocess(text: str, path: tuple[str, ...]) -> tuple[str, list[str]]:
             case "word" if depth == 0 and token[0] not in ("public", "weak", "option"):
                 importing = token[0] == "import"
             case "string" if importing:
-                names.append(token[0][1:-1])
+                import_names.append(token[0][1:-1])
             case "entry":
                 lines = "\n" * token[0].count("\n")
-                pieces += [text[copied : token.start()], f"reserved {_MAP_ENTRY_MARK}{lines}"]
-                copied = token.end()
+                pieces += [text[copied_end : token.start()], f"reserved {_MAP_ENTRY_MARK}{lines}"]
+                copied_end = token.end()
             case "meta":
                 uses_meta = True
             case "close":
@@ -214,12 +217,12 @@ def _preprocess(text: str, path: tuple[str, ...]) -> tuple[str, list[str]]:
                         f"{_error_prefix(path)}brackets are nested more than {BRACKET_DEPTH_MAX} "
                         "deep"
                     )
-    pieces.append(text[copied:])
+    pieces.append(text[copied_end:])
     # Confluent's registry knows these options without an import.
-    if uses_meta and "confluent/meta.proto" not in (*names, *path):
-        names.append("confluent/meta.proto")
+    if uses_meta and "confluent/meta.proto" not in (*import_names, *path):
+        import_names.append("confluent/meta.proto")
         pieces.append('\nimport "confluent/meta.proto";')
-    return "".join(pieces), names
+    return "".join(pieces), import_names
 
 
 def _compile(text: str, imports: tuple[bytes, ...]) -> bytes:

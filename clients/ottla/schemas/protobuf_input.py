@@ -57,11 +57,11 @@ def prepare_message(value: Any, kind: Descriptor, path: str, find: FindType) -> 
     if kind.full_name == _ANY_TYPE:
         return _prepare_any(value, path, find)
     fields = {**kind.fields_by_name, **{field.json_name: field for field in kind.fields}}
-    result, names = dict(value), dict[int, str]()
+    result, name_by_number = dict(value), dict[int, str]()
     for name, inner in value.items():
         if field := fields.get(name) or _find_extension(kind, name):
-            if (first := names.setdefault(field.number, name)) != name:
-                raise InvalidValue(f'{path}: "{first}" and "{name}" are one field; remove one')
+            if (first_name := name_by_number.setdefault(field.number, name)) != name:
+                raise InvalidValue(f'{path}: "{first_name}" and "{name}" are one field; remove one')
             if inner is not None:
                 result[name] = _prepare_field(inner, field, f"{path}.{name}", find)
     return result
@@ -96,10 +96,10 @@ def _prepare_field(value: Any, field: Any, path: str, find: FindType) -> Any:
     if field.message_type and is_map_entry(field.message_type):
         if not isinstance(value, dict):
             return value
-        keys, values = field.message_type.fields
+        key_field, value_field = field.message_type.fields
         entries = {
-            str(_prepare_single_value(key, keys, path, find)): _prepare_single_value(
-                entry, values, f"{path}[{key}]", find
+            str(_prepare_single_value(key, key_field, path, find)): _prepare_single_value(
+                entry, value_field, f"{path}[{key}]", find
             )
             for key, entry in value.items()
         }

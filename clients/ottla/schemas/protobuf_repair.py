@@ -47,6 +47,7 @@ def _tokenize(text: str) -> list[str]:
 
 
 def _without_options(tokens: list[str], names: list[str]) -> Iterator[str]:
+    """Yield the tokens, except those of the options with these names."""
     starts = tuple(name + end for name in names for end in "=.")
     position = 0
     while position < len(tokens):

@@ -96,18 +96,22 @@ class _Printer:
     ) -> list[str]:
         """Return the lines of the fields, extensions, messages and enums of a file or a message."""
         types = {f"{scope}.{message.name}": message for message in messages}
+        # The implicit messages of maps and groups, which are printed as part of their field.
         inline = {
             field.type_name: types[field.type_name]
             for field in (*fields, *parent.extension)
             if field.type_name in types
             and (self._is_group(field) or types[field.type_name].options.map_entry)
         }
-        waiting = list(reversed(types))
+        # The messages that are not printed yet. The next one is at the end.
+        unprinted = list(reversed(types))
 
+        # Prints the messages that precede the members' implicit messages, so that each message
+        # keeps its index.
         def messages_before(members: Sequence[Field]) -> Iterator[str]:
             for member in members:
-                while member.type_name in inline and waiting:
-                    if (name := waiting.pop()) in inline:
+                while member.type_name in inline and unprinted:
+                    if (name := unprinted.pop()) in inline:
                         break
                     yield from self._message_lines(name, types[name])
 
@@ -115,6 +119,7 @@ class _Printer:
         if self._normalize and not any(map(self._is_group, (*fields, *extensions))):
             fields = self._sort_if_normalizing(fields, "number")
             extensions.sort(key=lambda extension: (extension.extendee, extension.number))
+        # Each unit is printed as a whole: all fields of a oneof, or one plain field.
         units: dict[tuple[bool, int], list[Field]] = {}
         for field in fields:
             key = (True, field.oneof_index) if _in_oneof(field) else (False, field.number)
@@ -134,7 +139,7 @@ class _Printer:
             body = [line for member in members for line in self._field_lines(member, inline)]
             lines += _braced_block(f"extend {extendee}", body)
         rest = [
-            line for name in reversed(waiting) for line in self._message_lines(name, types[name])
+            line for name in reversed(unprinted) for line in self._message_lines(name, types[name])
         ]
         for enum in self._sort_if_normalizing(parent.enum_type, "name"):
             rest += self._enum_lines(enum)
@@ -159,7 +164,7 @@ class _Printer:
 
     def _field_lines(self, field: Field, inline: _Types) -> list[str]:
         options = self._format_options(field.options)
-        default_json_name = re.sub(r"_+(.?)", lambda found: found[1].upper(), field.name)
+        default_json_name = re.sub(r"_+(.?)", lambda match: match[1].upper(), field.name)
         if field.HasField("json_name") and field.json_name != default_json_name:
             options.insert(0, f"json_name = {_quote(field.json_name)}")
         if field.HasField("default_value"):

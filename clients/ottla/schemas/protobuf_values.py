@@ -161,8 +161,8 @@ class ProtobufValues:
         for kind in kinds:
             if kind.full_name in (name, f"{self._file.package}.{name}"):
                 return kind
-        known = ", ".join(kind.full_name for kind in kinds[:20])
-        raise InvalidValue(f"the schema has no message {name[:200]!r}; it has {known}")
+        message_names = ", ".join(kind.full_name for kind in kinds[:20])
+        raise InvalidValue(f"the schema has no message {name[:200]!r}; it has {message_names}")
 
     @cached_property
     def _all_messages(self) -> list[Descriptor]:
@@ -182,7 +182,11 @@ class ProtobufValues:
         return max(len(message.fields) for message in self._all_messages)
 
     def _prepare_for_json(self, message: Message, fields_left: list[int]) -> None:
-        """Check the size of the JSON, and wrap the content of each Any of an unknown type."""
+        """Check the size of the JSON, and wrap the content of each Any of an unknown type.
+
+        The content is wrapped in a BytesValue, so that its JSON is its bytes. `fields_left` has one
+        number, which the recursive calls count down.
+        """
         for inner in _walk_messages(message):
             fields_left[0] -= len(inner.DESCRIPTOR.fields)
             if fields_left[0] < 0:
@@ -197,6 +201,7 @@ class ProtobufValues:
                 inner.value = content.SerializePartialToString()
 
     def _unwrap_any_of_unknown_type(self, message: Message) -> None:
+        """Replace the BytesValue in each Any of an unknown type with the bytes that it wraps."""
         for inner in _walk_messages(message):
             if inner.DESCRIPTOR.full_name == _ANY_TYPE and inner.type_url:
                 if kind := self._any_types.find(inner.type_url):
@@ -224,6 +229,7 @@ class _AnyTypes:
         return self.find(name) or BytesValue.DESCRIPTOR
 
     def as_pool(self) -> DescriptorPool:
+        """Return this object in place of a pool, so that `json_format` looks up types here."""
         return cast(DescriptorPool, self)
 
 
@@ -253,6 +259,7 @@ def _read_varint(payload: bytes, start: int) -> tuple[int, int]:
     number = 0
     for length, byte in enumerate(payload[start : start + 5]):
         number |= (byte & 0x7F) << 7 * length
+        # In zigzag encoding, the lowest bit marks a negative number.
         if number & 1:
             break
         if byte < 0x80:

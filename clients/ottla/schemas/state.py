@@ -133,11 +133,11 @@ def references_of(version: Version) -> list[dict[str, Any]]:
 
     A reference from another context into the default context names the default context explicitly.
     """
-    listed = [reference._asdict() for reference in version.content.references]
-    for reference in listed:
+    references = [reference._asdict() for reference in version.content.references]
+    for reference in references:
         if full_name(reference["subject"], version.subject) != reference["subject"]:
             reference["subject"] = ":.:" + reference["subject"]
-    return listed
+    return references
 
 
 def scopes_of(subject: str | None) -> list[str | None]:
@@ -193,8 +193,8 @@ class RegistryState:
 
         With `deleted`, the result includes soft-deleted versions.
         """
-        found = self.subjects.get(subject, {})
-        return [found[n] for n in sorted(found) if deleted or not found[n].deleted]
+        by_number = self.subjects.get(subject, {})
+        return [by_number[n] for n in sorted(by_number) if deleted or not by_number[n].deleted]
 
     def version(self, subject: str, version: int) -> Version | None:
         """Return one version of a subject, even if it is soft-deleted, or None.
@@ -251,6 +251,7 @@ class RegistryState:
         """
         texts: dict[str, str] = {}
         done: set[Reference] = set()
+        # A depth-first search: `path` has the references that are being visited, with their texts.
         path: dict[Reference, str] = {}
         pending = [iter(content.references)]
         while pending:
@@ -262,24 +263,24 @@ class RegistryState:
                     texts.setdefault(reference.name, text)
                     done.add(reference)
             elif reference not in done:
-                found = self.version(reference.subject, reference.version)
+                target = self.version(reference.subject, reference.version)
                 what = f"version {reference.version} of subject '{reference.subject}'"
-                if found is None:
+                if target is None:
                     raise LookupError(f"the reference '{reference.name}' needs {what}")
                 if reference in path:
                     raise LookupError(f"{what} refers to itself through its references")
                 if len(done) + len(path) >= most:
                     raise LookupError(f"the schema has more than {most} references in all")
-                path[reference] = found.content.text
-                pending.append(iter(found.content.references))
+                path[reference] = target.content.text
+                pending.append(iter(target.content.references))
         return texts
 
     def next_version(self, subject: str) -> int:
         return max(self.subjects.get(subject, ()), default=0) + 1
 
     def guid_for(self, content: Content) -> str:
-        if same := self.with_content(content):
-            return same[0].guid
+        if same_content := self.with_content(content):
+            return same_content[0].guid
         guid = _compute_guid(content)
         # The same text can be a schema in two formats. The second one gets a GUID that includes its
         # format.
@@ -408,8 +409,10 @@ class RegistryState:
 
     def _put_version(self, version: Version) -> None:
         self._remove(version.subject, version.version)
-        if same := self._by_content.get(version.content):  # keeps one copy of the text in memory
-            version = replace(version, content=next(iter(same.values())).content)
+        if same_content := self._by_content.get(
+            version.content
+        ):  # keeps one copy of the text in memory
+            version = replace(version, content=next(iter(same_content.values())).content)
         self.subjects.setdefault(version.subject, {})[version.version] = version
         for index, key in self._index_entries(version):
             index.setdefault(key, {})[version.subject, version.version] = version
@@ -428,6 +431,7 @@ class RegistryState:
     def _index_entries(
         self, version: Version
     ) -> Iterator[tuple[dict[Any, _VersionsByKey], object]]:
+        """Yield each index that lists the version, with the version's key in that index."""
         yield self._by_id, version.id
         yield self._by_guid, version.guid
         yield self._by_content, version.content
@@ -508,12 +512,12 @@ def _json_bytes(value: object) -> bytes:
 
 def _parse_json_object(text: bytes, what: str) -> dict[str, Any]:
     try:
-        found = json.loads(text)
+        document = json.loads(text)
     except (ValueError, RecursionError):
-        found = None
-    if not isinstance(found, dict):
+        document = None
+    if not isinstance(document, dict):
         raise InvalidRecord(f"the {what} is no JSON object")
-    return found
+    return document
 
 
 def _typed_field(within: object, name: str, kind: Any) -> Any:

@@ -39,15 +39,19 @@ def unframe(
 
     Returns None if the data names no schema, or if its header is malformed.
     """
-    wanted = KEY_HEADER if is_key else VALUE_HEADER
+    header_name = KEY_HEADER if is_key else VALUE_HEADER
     header = None
     for name, value in headers:
-        if name == wanted:
+        if name == header_name:
             header = value  # the last header counts, as in Kafka's `lastHeader`
     if header is None:
         return _split_schema_id(data)
-    found = _split_schema_id(header)
-    return None if found is None else Framed(found.schema, found.payload + data)
+    header_prefix = _split_schema_id(header)
+    return (
+        None
+        if header_prefix is None
+        else Framed(header_prefix.schema, header_prefix.payload + data)
+    )
 
 
 def _split_schema_id(data: bytes) -> Framed | None:

@@ -185,7 +185,7 @@ class Layout:
         partition.leader = broker
 
     def _update_totals(self, partition: PlannedPartition, broker: int, sign: int) -> None:
-        """Count an added (`sign` 1) or removed (`sign` -1) replica in the loads and the free space."""
+        """Update loads and free space for an added (`sign` 1) or removed (`sign` -1) replica."""
         size = sign * partition.place.size_bytes
         for load in (partition.topic, self.total):
             load.replicas[broker] += sign

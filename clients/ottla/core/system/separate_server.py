@@ -57,8 +57,8 @@ def server_python() -> str | None:
     Raises ServerMissing. Always run the interpreter with -I, or it would import the project's
     libraries from PYTHONPATH.
     """
-    if named := os.environ.get(SERVER_PATH_VARIABLE):
-        return _python_at(named)
+    if value := os.environ.get(SERVER_PATH_VARIABLE):
+        return _python_at(value)
     if (folder := installation.server_folder()) is None:
         return _search_server_python()
     _check_own_version(folder)
@@ -93,9 +93,9 @@ def _check_own_version(folder: str) -> None:
 
 
 @cache
-def _python_at(named: str) -> str:
-    """Return the interpreter for `named`: the server's command, its folder, or its environment."""
-    path = Path(os.path.expanduser(named))
+def _python_at(value: str) -> str:
+    """Return the interpreter for `value`: the server's command, its folder, or its environment."""
+    path = Path(os.path.expanduser(value))
     for command in (path / "bin" / _COMMAND, path / _COMMAND, path):
         if os.path.isfile(command):
             try:
@@ -106,7 +106,7 @@ def _python_at(named: str) -> str:
                     f"{fault}; correct or remove the variable"
                 ) from None
     raise ServerMissing(
-        f"{SERVER_PATH_VARIABLE} names {named}, which is neither the command {_COMMAND} nor its "
+        f"{SERVER_PATH_VARIABLE} names {value}, which is neither the command {_COMMAND} nor its "
         "environment; correct or remove the variable"
     )
 

@@ -16,11 +16,11 @@ _INVISIBLE: Final = re.compile(
 
 def invisible_warning(subject: str, text: str) -> str | None:
     """Return a warning if `text` has an invisible character, or None. It does not quote `text`."""
-    if (found := _INVISIBLE.search(text)) is None:
+    if (match := _INVISIBLE.search(text)) is None:
         return None
     return (
-        f"{subject} contains the invisible character U+{ord(found[0]):04X} "
-        f"({unicodedata.name(found[0]).lower()}); if that is a mistake, type the text again"
+        f"{subject} contains the invisible character U+{ord(match[0]):04X} "
+        f"({unicodedata.name(match[0]).lower()}); if that is a mistake, type the text again"
     )
 
 

@@ -100,10 +100,10 @@ def parse_time(text: str, *, now_ms: int, zone: tzinfo | None = None) -> Moment:
     """
     text = _normalize_text(text)
     if len(text) <= _TEXT_CHARACTERS_MAX:
-        if found := re.fullmatch(r"([0-9]{1,18}) ?ms (?:after|since) 1970", text):
-            return Moment(int(found[1]))
-        if found := re.fullmatch(r"@?(?:([0-9]{13})|([0-9]{10}(?:\.[0-9]{1,9})?))", text):
-            milliseconds, seconds = found[1], found[2]
+        if match := re.fullmatch(r"([0-9]{1,18}) ?ms (?:after|since) 1970", text):
+            return Moment(int(match[1]))
+        if match := re.fullmatch(r"@?(?:([0-9]{13})|([0-9]{10}(?:\.[0-9]{1,9})?))", text):
+            milliseconds, seconds = match[1], match[2]
             if milliseconds:
                 timestamp_ms = int(milliseconds)
                 unit = "milliseconds"
@@ -114,9 +114,9 @@ def parse_time(text: str, *, now_ms: int, zone: tzinfo | None = None) -> Moment:
         if (ago_ms := _parse_ago_ms(text)) is not None:
             timestamp_ms = max(0, now_ms - ago_ms)
             return Moment(timestamp_ms, f"read as {time_text(timestamp_ms)}")
-        found = _DATE_AND_TIME.fullmatch(text)
-        if found and (found["day"] or found["clock"]):
-            return _parse_calendar_time(found, now_ms, zone or UTC)
+        match = _DATE_AND_TIME.fullmatch(text)
+        if match and (match["day"] or match["clock"]):
+            return _parse_calendar_time(match, now_ms, zone or UTC)
         if parse_duration_ms(text) is not None:
             raise ConfigError(f"'{text}' is a duration; write -{text} for that long ago")
     raise UnknownFormError(
@@ -138,10 +138,10 @@ def parse_position(
         return Position("earliest")
     if word in ("latest", "end", "newest"):
         return Position("latest")
-    found = re.fullmatch(rf"(offset[ =:]?|[-+])?({_NUMBER})", word)
-    if found:
-        prefix = found[1]
-        digits = found[2].replace(",", "")
+    match = re.fullmatch(rf"(offset[ =:]?|[-+])?({_NUMBER})", word)
+    if match:
+        prefix = match[1]
+        digits = match[2].replace(",", "")
         if prefix or len(digits) != 13:
             number = int(digits)
             if prefix in ("-", "+"):
@@ -150,7 +150,7 @@ def parse_position(
     if _CURSOR.fullmatch(text):
         return Position("cursor", cursor=_parse_cursor(text, partitions))
     try:
-        time = text.replace(",", "") if found else text
+        time = text.replace(",", "") if match else text
         return Position("time", moment=parse_time(time, now_ms=now_ms, zone=zone))
     except UnknownFormError:
         raise UnknownFormError(
@@ -180,12 +180,12 @@ def parse_partitions(text: str, topic: str, count: int, chosen_max: int | None =
     limit = count if chosen_max is None else chosen_max
     chosen: set[int] = set()
     for part in text.split(",") if text.strip() else [f"0-{count - 1}"]:
-        found = _RANGE.fullmatch(part.strip())
-        if found is None or int(found[1]) > int(found[2] or found[1]):
+        match = _RANGE.fullmatch(part.strip())
+        if match is None or int(match[1]) > int(match[2] or match[1]):
             raise ConfigError(
                 f"'{part[:_TEXT_CHARACTERS_MAX]}' is no partition; write 3, or several as 0,2,10-19"
             )
-        first, last = int(found[1]), int(found[2] or found[1])
+        first, last = int(match[1]), int(match[2] or match[1])
         if last >= count:
             raise UnknownPartitionError(
                 f"topic '{topic}' has partitions 0 to {count - 1}, not {last}"
@@ -241,42 +241,44 @@ def _parse_cursor(text: str, partitions: int | None) -> dict[int, int]:
 def _parse_ago_ms(text: str) -> int | None:
     if text.lower() == "now":
         return 0
-    found = re.fullmatch(r"(?:now ?)?- ?(.+)|(.+) ago", text, re.IGNORECASE)
-    return None if found is None else parse_duration_ms(found[1] or found[2])
+    match = re.fullmatch(r"(?:now ?)?- ?(.+)|(.+) ago", text, re.IGNORECASE)
+    return None if match is None else parse_duration_ms(match[1] or match[2])
 
 
-def _parse_calendar_time(found: re.Match[str], now_ms: int, default_zone: tzinfo) -> Moment:
-    text, day, clock = found[0], (found["day"] or "today").upper(), found["clock"] or "00:00"
-    zone = default_zone if found["zone"] is None else _parse_zone(found)
+def _parse_calendar_time(match: re.Match[str], now_ms: int, default_zone: tzinfo) -> Moment:
+    """Return the time of a match of `_DATE_AND_TIME`."""
+    text, day, time_of_day = match[0], (match["day"] or "today").upper(), match["clock"] or "00:00"
+    zone = default_zone if match["zone"] is None else _parse_zone(match)
     is_relative = day in ("TODAY", "YESTERDAY")
     if is_relative:
         today = (_EPOCH + now_ms * _MILLISECOND).astimezone(zone).date()
         day = str(today - timedelta(days=day == "YESTERDAY"))
     try:
-        padding = "0" if clock[1] == ":" else ""
-        moment = datetime.fromisoformat(f"{day}T{padding}{clock}").replace(tzinfo=zone)
+        padding = "0" if time_of_day[1] == ":" else ""
+        moment = datetime.fromisoformat(f"{day}T{padding}{time_of_day}").replace(tzinfo=zone)
     except ValueError as error:
         raise ConfigError(f"'{text}' is not a date and time: {error}") from None
+    # The two values of `fold` have different offsets only while the clocks change.
     if moment.utcoffset() != (other := moment.replace(fold=1)).utcoffset():
         raise ConfigError(
             f"'{text}' is ambiguous, since the clocks of {zone} change at that time; write "
             f"{moment.isoformat()} or {other.isoformat()}"
         )
     timestamp_ms = max(0, round((moment - _EPOCH) / _MILLISECOND))
-    if found["zone"] is not None and not is_relative:
+    if match["zone"] is not None and not is_relative:
         return Moment(timestamp_ms)
     note = time_text(timestamp_ms)
     if moment.utcoffset():
         note = f"{moment:%Y-%m-%d %H:%M:%S} {zone} ({note})"
-    return Moment(timestamp_ms, f"read as {note}", is_zone_assumed=found["zone"] is None)
+    return Moment(timestamp_ms, f"read as {note}", is_zone_assumed=match["zone"] is None)
 
 
-def _parse_zone(found: re.Match[str]) -> tzinfo:
-    name = found["zone"].strip(" ()")
+def _parse_zone(match: re.Match[str]) -> tzinfo:
+    name = match["zone"].strip(" ()")
     if name.upper() in ("Z", "UTC", "GMT"):
         return UTC
     # Without a time of day, 2026-01-31-12:00 may mean noon.
-    if found["clock"] and (offset := _ZONE_OFFSET.fullmatch(found["zone"])):
+    if match["clock"] and (offset := _ZONE_OFFSET.fullmatch(match["zone"])):
         distance = timedelta(hours=int(offset["hours"]), minutes=int(offset["minutes"] or 0))
         return timezone(-distance if offset["sign"] == "-" else distance)
     # Abbreviations are refused: CST and IST each name three zones.
@@ -288,6 +290,6 @@ def _parse_zone(found: re.Match[str]) -> tzinfo:
         except (KeyError, ValueError, OSError):
             pass
     raise ConfigError(
-        f"'{found[0]}' is not a date and time: '{name}' is no known time zone; write the time "
+        f"'{match[0]}' is not a date and time: '{name}' is no known time zone; write the time "
         "with 24 hours, followed by UTC, an offset such as +01:00, or a name such as Europe/Berlin"
     )

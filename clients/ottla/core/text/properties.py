@@ -16,21 +16,21 @@ _JAAS_ENTRY: Final = re.compile(rf"([\w.$]+)\s+[A-Za-z]++((?:{_JAAS_OPTION})*)\s
 
 def parse_properties(text: str) -> dict[str, str]:
     """Parse the format of java.util.Properties.load. Values are trimmed, as Kafka trims them."""
-    found = {}
+    properties = {}
     lines = (line.lstrip() for line in re.split(r"\r\n?|\n", text))
     for line in lines:
         if line.startswith(("#", "!")):  # a comment ends with its line, also after a backslash
             continue
-        whole = line
-        while (len(whole) - len(whole.rstrip("\\"))) % 2:
-            whole = whole[:-1] + next(lines, "")
-        match = _LINE.fullmatch(whole)
+        joined_line = line
+        while (len(joined_line) - len(joined_line.rstrip("\\"))) % 2:
+            joined_line = joined_line[:-1] + next(lines, "")
+        match = _LINE.fullmatch(joined_line)
         if match is None:
             continue
         name = _unescape(match[1])
         if _NAME.fullmatch(name):
-            found[name] = _unescape(match[2]).strip()
-    return found
+            properties[name] = _unescape(match[2]).strip()
+    return properties
 
 
 def property_value(text: str) -> str:

@@ -132,6 +132,8 @@ class _Terminal(io.RawIOBase):
         super().close()
 
     def readinto(self, buffer: Any) -> int:
+        # `editor.finished` has the completed lines, and `has_ended` is set by Ctrl-D in an empty
+        # line.
         editor = self._editor
         while not (editor.finished or editor.has_ended):
             data = os.read(self._descriptor, _READ_BYTES)

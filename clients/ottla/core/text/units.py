@@ -129,10 +129,10 @@ def _reject_bad_unit(name: str, text: str, forms: str) -> None:
     """Raise ConfigError if `text`, which could not be parsed, is a number with a unit or
     a comma.
     """
-    found = re.fullmatch(r"([0-9][0-9.,]{0,30})\s*([a-zA-Z/]{0,20})", text.strip())
-    if found is None:
+    match = re.fullmatch(r"([0-9][0-9.,]{0,30})\s*([a-zA-Z/]{0,20})", text.strip())
+    if match is None:
         return
-    number, unit = found[1], found[2]
+    number, unit = match[1], match[2]
     if not unit and "," not in number:
         return
     if "," in number:
@@ -141,7 +141,7 @@ def _reject_bad_unit(name: str, text: str, forms: str) -> None:
         reason = "is ambiguous: M may mean minutes or months"
     else:
         reason = "has an unknown unit, or too many decimals"
-    raise ConfigError(f"{name}: '{found[0]}' {reason}; write {forms}")
+    raise ConfigError(f"{name}: '{match[0]}' {reason}; write {forms}")
 
 
 def setting_text(name: str, value: str) -> str:
