@@ -94,7 +94,7 @@ class Clusters:
     def clean(self) -> Iterator[Cluster]:
         """Yield the cluster that has been reset for the current test."""
         cluster = self._cluster_to_reset()
-        if not self._wants_clean_cluster:  # # the test requested the fixture with getfixturevalue
+        if not self._wants_clean_cluster:  # the test requested the fixture with getfixturevalue
             self._reset(cluster)
             self._redirect_apps(cluster)
             cluster.begin_test()

@@ -3,6 +3,8 @@ group, and the warnings in the nodes' logs.
 
 The text appears in a WaitTimeoutError, and in pytest's report of a failed test. The parameter
 `began` is always the snapshot of the end offsets at the start of the test.
+
+`access` is the client that the test helpers use, and `access.control` is the channel to the nodes.
 """
 
 from __future__ import annotations
@@ -98,21 +100,21 @@ def _describe_emptied_topics(access: HelperClient, began: EndOffsetSnapshot) -> 
 
 
 def _describe_groups(access: HelperClient, starts: Mapping[TopicPartition, int]) -> Iterator[str]:
-    listed = sorted(access.list_groups(), key=lambda listing: listing.state in IDLE_GROUP_STATES)
-    if not listed:
+    groups = sorted(access.list_groups(), key=lambda listing: listing.state in IDLE_GROUP_STATES)
+    if not groups:
         yield "The cluster has no consumer group."
-    for listing in listed[:GROUPS_MAX]:
+    for listing in groups[:GROUPS_MAX]:
         group = describe_group(access, listing.group_id)
         lags: Counter[str] = Counter()
         for (topic, index), offsets in backlog(access, group, starts).items():
             tail = offsets[-_TAIL_OFFSETS:]
-            markers = len(tail) - len(list(access.read({(topic, index): tail})))
-            lags[topic] += len(offsets) - markers
+            unreadable_count = len(tail) - len(list(access.read({(topic, index): tail})))
+            lags[topic] += len(offsets) - unreadable_count
         lag = ", ".join(f"lag {count} on {topic!r}" for topic, count in sorted(lags.items()))
         members = "1 member" if len(group.members) == 1 else f"{len(group.members)} members"
         yield f"Group {group.group_id!r}: {group.state}, {members}, {lag or 'no partitions'}"
-    if len(listed) > GROUPS_MAX:
-        yield f"The cluster has {len(listed) - GROUPS_MAX} more groups."
+    if len(groups) > GROUPS_MAX:
+        yield f"The cluster has {len(groups) - GROUPS_MAX} more groups."
 
 
 activity = describe_activity  # its name in earlier releases

@@ -22,6 +22,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 _cancelled: ContextVar[threading.Event] = ContextVar("cancelled")
+"""The event that `in_thread` sets when the async call for which this thread works has ended."""
 
 
 class WaitTimeoutError(OttlaError, TimeoutError):
@@ -51,13 +52,13 @@ def wait(attempt: Callable[[], T], seconds: float) -> T:
     deadline_ms = deadline_after(seconds)
     cancelled = _cancelled.get(threading.Event())
     while True:
-        is_last = CLOCK.now_ms() >= deadline_ms
+        is_last_attempt = CLOCK.now_ms() >= deadline_ms
         try:
             return attempt()
         except (NotYet, ConnectionLostError, DeadlineError, NoClusterError, ProtocolError) as error:
             if isinstance(error, ProtocolError) and not error.retriable:
                 raise
-            if is_last or cancelled.wait(POLL_SECONDS):
+            if is_last_attempt or cancelled.wait(POLL_SECONDS):
                 raise NotYet(describe_error(error)) from None
 
 

@@ -88,6 +88,7 @@ class Applier:
             self._send(batch, {}, validate_only=True)
 
     def execute(self, plan: Plan, consents: Collection[Consent] = ()) -> None:
+        """Validate the plan and execute its steps. Raises ApplyError if it is blocked or fails."""
         if obstacles := plan.obstacles(consents):
             raise ApplyError("\n  ".join(["nothing was changed:", *obstacles]))
         try:
@@ -108,6 +109,7 @@ class Applier:
     def _send(
         self, batch: Sequence[Step], versions: dict[str, int | None], *, validate_only: bool
     ) -> None:
+        """Send steps of one kind. `versions` has each subject's version, and receives new ones."""
         admin = self._admin
         match step := batch[0]:
             case steps.CreateTopic():
@@ -179,6 +181,7 @@ def _split_into_batches(all_steps: Sequence[Step]) -> Iterator[list[Step]]:
 
 
 def _batch_weight(step: Step) -> int:
+    """Return how much of `BATCH_MAX` a step uses. A step that must be sent alone uses all."""
     if isinstance(step, steps.CreateTopic):
         return step.topic.partitions or 1
     if isinstance(step, steps.ChangeReplicationFactor):

@@ -23,12 +23,13 @@ def without_mirrored(wanted: Declaration, state: State, *, prunes: bool) -> Decl
     """
     remaining = replace(wanted, topics=dict(wanted.topics), warnings=[*wanted.warnings])
     for status in state.mirrors:
-        copies = {topic.name for topic in status.topics if topic.state != PROMOTED}
-        if status.topics and not copies:
+        # A promoted topic has become a normal topic, which the link does not manage.
+        mirrored_names = {topic.name for topic in status.topics if topic.state != PROMOTED}
+        if status.topics and not mirrored_names:
             continue
         mirror = f"the mirror '{status.link.name}'"
         for name, topic in [*remaining.topics.items()]:
-            if name in copies and name in state.topics:
+            if name in mirrored_names and name in state.topics:
                 remaining.topics[name], differing = _with_mirrored_values(topic, state.topics[name])
                 if differing:
                     remaining.warnings.append(
@@ -40,7 +41,7 @@ def without_mirrored(wanted: Declaration, state: State, *, prunes: bool) -> Decl
                     f"topic '{name}' is not created, because {mirror} could then not copy it: "
                     f"create it at the source, or use {_exclude_command(status.link, name)}"
                 )
-        if remaining.schemas and copies & state.internal_topics:
+        if remaining.schemas and mirrored_names & state.internal_topics:
             remaining.schemas = {}
             remaining.warnings.append(f"the schemas follow {mirror}: change them at the source")
         if prunes and status.link.syncs_rights and "rights" in remaining.sections:

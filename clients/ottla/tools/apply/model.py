@@ -90,6 +90,7 @@ class Resources:
     settings: dict[str, str] = field(default_factory=dict)
     topics: dict[str, Topic] = field(default_factory=dict)
     groups: dict[str, Settings] = field(default_factory=dict)
+    """The settings of each consumer group. The groups of users are in `User.groups`."""
     users: dict[str, User] = field(default_factory=dict)
     rights: set[Acl] = field(default_factory=set)
     quotas: dict[Entity, Mapping[str, float]] = field(default_factory=dict)
@@ -162,3 +163,4 @@ class State(Resources):
     """For each user with a password, whether it equals the file's, or None if that is unknown."""
     subjects: dict[str, SubjectState] = field(default_factory=dict)
     mirrors: list[LinkStatus] = field(default_factory=list)
+    """The status of each mirror link, which copies topics from another cluster."""

@@ -60,23 +60,23 @@ def observe(admin: Admin, sections: Collection[str], wanted: Declaration | None 
     With `wanted`, read only what is needed to plan that declaration. Schemas are not read here.
     """
     cluster, security = admin.describe_cluster(include_fenced=True), admin.cluster.options.security
-    live = [broker.broker_id for broker in cluster.brokers if not broker.fenced]
-    if not live:
+    live_broker_ids = [broker.broker_id for broker in cluster.brokers if not broker.fenced]
+    if not live_broker_ids:
         raise NoClusterError("no broker is in the cluster at the moment")
     state = State(cluster.cluster_id, broker_count=len(cluster.brokers))
     state.own_user = security.user if security else None
     needs_all_topics = wanted is None or "settings" in sections
     with _reading_section(state, "settings"):
-        _read_settings(admin, state, live)
+        _read_settings(admin, state, live_broker_ids)
     if needs_all_topics or "users" in sections or "rights" in sections:
         with _reading_section(state, "rights"):
             state.rights = set(admin.describe_acls())
         with _reading_section(state, "users"):
             _read_users(admin, state, wanted or Declaration())
     if "topics" in sections or "settings" in sections:
-        named = {*wanted.topics, *wanted.deleted_topics} if wanted else set()
-        _read_topics(admin, state, named, needs_all_topics)
-        _read_defaults(admin, state, live)
+        declared_topics = {*wanted.topics, *wanted.deleted_topics} if wanted else set()
+        _read_topics(admin, state, declared_topics, needs_all_topics)
+        _read_defaults(admin, state, live_broker_ids)
         state.sees_all_topics = needs_all_topics and _sees_all_topics(admin, state)
         state.sections.add("topics")
     if wanted and "settings" in sections:
@@ -99,6 +99,7 @@ def observe(admin: Admin, sections: Collection[str], wanted: Declaration | None 
 
 
 def forbidden_sections(state: State, sections: Iterable[str]) -> list[str]:
+    """Return those of `sections` that the user was not authorized to read."""
     return sorted({*sections} - state.sections - {"schemas"}) if state.has_authorizer else []
 
 
@@ -113,6 +114,10 @@ def _suppress_unauthorized() -> Iterator[None]:
 
 @contextlib.contextmanager
 def _reading_section(state: State, name: str) -> Iterator[None]:
+    """Add the section to `state.sections` if the block succeeds.
+
+    A missing right or a missing authorizer ends the block without an error.
+    """
     try:
         with _suppress_unauthorized():
             yield
@@ -137,6 +142,7 @@ def _read_settings(admin: Admin, state: State, live: list[int]) -> None:
         entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, broker))
         return {entry.name: entry.value or "" for entry in entries}
 
+    # The empty broker name stands for the cluster-wide defaults.
     state.settings = _managed_settings(values(""), RUN_TIME_BROKER_CONFIGS)
     broker_settings = values(str(live[0]))
     state.super_users = frozenset(map(str.strip, broker_settings.get("super.users", "").split(";")))
@@ -159,18 +165,20 @@ def _read_topics(admin: Admin, state: State, named: set[str], needs_all: bool) -
     state.forbidden_topics = _forbidden_topics(admin, sorted(named - topics.keys()))
     needed = [name for name in topics if needs_all or name in named]
     for name, overrides in describe_own_configs(admin.cluster, ResourceKind.TOPIC, needed).items():
+        # None means that the topic's settings could not be read.
         if overrides is None:
             state.forbidden_topics.add(name)
             continue
-        sizes = [
+        replica_counts = [
             targets.get((name, partition.index), len(partition.replicas))
             for partition in topics[name].partitions
         ]
         state.topics[name] = Topic(
-            len(sizes), min(sizes), _managed_settings(overrides, TOPIC_CONFIGS)
+            len(replica_counts), min(replica_counts), _managed_settings(overrides, TOPIC_CONFIGS)
         )
-        state.factors[name] = frozenset(sizes)
+        state.factors[name] = frozenset(replica_counts)
     with _suppress_unauthorized():
+        # A goal is a request to the controller, such as one to reach a replication factor.
         if named & topics.keys() and admin.has_goals():
             active = [
                 status.goal for status in admin.move_status().goals if status.state == "active"
@@ -179,12 +187,15 @@ def _read_topics(admin: Admin, state: State, named: set[str], needs_all: bool) -
 
 
 def _move_targets(admin: Admin) -> dict[tuple[str, int], int]:
+    """Return the target number of replicas of each partition that is being reassigned."""
     with _suppress_unauthorized():
         return {(move.topic, move.index): len(move.target) for move in admin.list_reassignments()}
     return {}
 
 
 def _forbidden_topics(admin: Admin, names: list[str]) -> set[str]:
+    """Return those of the topics that the user may not describe."""
+
     def attempt() -> set[str]:
         return {
             topic.name or ""
@@ -205,7 +216,7 @@ def _read_defaults(admin: Admin, state: State, live: list[int]) -> None:
     topic = next(iter(state.topics), None)
     if topic is None and "settings" not in state.sections:
         return
-    distinct = []
+    distinct_defaults = []
     for broker_id in live:
         resource = ConfigResource(ResourceKind.BROKER, str(broker_id))
         if topic is not None:
@@ -220,9 +231,9 @@ def _read_defaults(admin: Admin, state: State, live: list[int]) -> None:
         defaults = BrokerDefaults(
             topic_defaults(layers["broker (dynamic)"]), topic_defaults(layers["broker"])
         )
-        if defaults not in distinct:
-            distinct.append(defaults)
-    state.defaults = distinct
+        if defaults not in distinct_defaults:
+            distinct_defaults.append(defaults)
+    state.defaults = distinct_defaults
 
 
 def _sees_all_topics(admin: Admin, state: State) -> bool:
@@ -271,6 +282,7 @@ def _read_groups(admin: Admin, state: State, wanted: Declaration | None) -> None
 
 def _read_users(admin: Admin, state: State, wanted: Declaration) -> None:
     accounts = admin.describe_accounts()
+    # A user who is cut off cannot log in, so the password cannot be compared.
     cut_off = {account.name for account in accounts if account.is_cut_off}
     for user in admin.describe_users():
         state.users[user.name] = User()

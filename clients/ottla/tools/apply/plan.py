@@ -3,6 +3,9 @@
 Each step is one change, and a *right* is an ACL entry. When printed, a step begins with + (add), ~
 (change) or - (remove). A plan can also contain *refusals*, which always prevent its execution, and
 *risks*, which prevent it unless the user passes the matching option.
+
+`command(acl)` formats an ACL entry in the words of `ottla acl`, such as `allow User:alice read
+topic:orders`.
 """
 
 from __future__ import annotations

@@ -9,6 +9,10 @@ never removes a topic or a schema subject.
 Third, a run may be interrupted after any step, and brokers apply a new retention at once. The steps
 are therefore ordered so that no intermediate state deletes records that both the old and the new
 settings keep.
+
+`Layers` pairs a topic's own settings with the cluster's defaults. `loss(before, after, …)`
+describes how a change of them can lose records, or returns None. A *refusal* always blocks the
+plan, and a *risk* blocks it unless the user consents with an option.
 """
 
 from __future__ import annotations
@@ -65,6 +69,7 @@ def make_plan(wanted: Declaration, state: State, options: Options) -> Plan:
 
 
 def file_refusal(wanted: Declaration, cluster_id: str | None, options: Options) -> str | None:
+    """Return why the file must not be applied to this cluster with these options, or None."""
     if wanted.cluster_id not in (None, cluster_id) and not options.development:
         return (
             f"the file is for cluster {wanted.cluster_id}, but this is cluster {cluster_id}; "
@@ -107,27 +112,30 @@ class _Planner:
         records.
         """
         state, wanted = self._state, self._declaration
-        old, new = state.settings, state.settings | wanted.settings
+        old_defaults, new_defaults = state.settings, state.settings | wanted.settings
         # A cluster always reports min.insync.replicas (KIP-966), so pruning must not try to remove
         # it.
         for key in self._items_to_prune(
-            "settings", old.keys() - {*wanted.settings, "min.insync.replicas"}
+            "settings", old_defaults.keys() - {*wanted.settings, "min.insync.replicas"}
         ):
-            del new[key]
+            del new_defaults[key]
         steps_after_defaults = []
         for name, topic in state.topics.items():
             overrides = wanted.topics.get(name, topic).settings
-            start, end = Layers(topic.settings, old), Layers(overrides, new)
-            if reason := loss(start, end, state.defaults):
+            layers_before, layers_after = (
+                Layers(topic.settings, old_defaults),
+                Layers(overrides, new_defaults),
+            )
+            if reason := loss(layers_before, layers_after, state.defaults):
                 self._add_risk(Consent.DATA_LOSS, f"topic '{name}': {reason}")
             if overrides == topic.settings:
                 continue
             step = steps.ChangeSettings(
-                ConfigResource(ResourceKind.TOPIC, name), start.topic, overrides
+                ConfigResource(ResourceKind.TOPIC, name), layers_before.topic, overrides
             )
-            if self._is_safe(Layers(overrides, old), end, start):
+            if self._is_safe(Layers(overrides, old_defaults), layers_after, layers_before):
                 self._add_steps(step)
-            elif self._is_safe(Layers(topic.settings, new), end, start):
+            elif self._is_safe(Layers(topic.settings, new_defaults), layers_after, layers_before):
                 steps_after_defaults.append(step)
             else:
                 self.plan.refusals.append(
@@ -140,12 +148,18 @@ class _Planner:
         if not state.sees_all_topics:
             unreadable_topics.append("topics that you may not see")
         for overrides in _WORST_CASE_TOPIC_SETTINGS:
-            if reason := loss(Layers(overrides, old), Layers(overrides, new), state.defaults):
+            if reason := loss(
+                Layers(overrides, old_defaults), Layers(overrides, new_defaults), state.defaults
+            ):
                 for subject in unreadable_topics:
                     self._add_risk(Consent.DATA_LOSS, f"{subject}: {reason}")
                 break
-        if new != old:
-            self._add_steps(steps.ChangeSettings(ConfigResource(ResourceKind.BROKER, ""), old, new))
+        if new_defaults != old_defaults:
+            self._add_steps(
+                steps.ChangeSettings(
+                    ConfigResource(ResourceKind.BROKER, ""), old_defaults, new_defaults
+                )
+            )
         self._add_steps(*steps_after_defaults)
 
     def _is_safe(self, between: Layers, *ends: Layers) -> bool:
@@ -181,6 +195,8 @@ class _Planner:
         state, old = self._state, self._state.topics[name].replication_factor
         if factor is None or self._options.development:
             return
+        # The cluster cannot change the factor in the background (a *goal*), or the user may not ask
+        # it to.
         if state.topics_with_goals is None:
             if factor != old:
                 self.plan.refusals.append(
@@ -231,9 +247,9 @@ class _Planner:
 
     def plan_quotas(self) -> None:
         old, new = self._state.quotas, dict(self._declaration.quotas)
-        others = old.keys() - new.keys()
+        undeclared = old.keys() - new.keys()
         for entity in self._items_to_prune(
-            "quotas", others, lambda item: str(QuotaEntity(dict(item)))
+            "quotas", undeclared, lambda item: str(QuotaEntity(dict(item)))
         ):
             new[entity] = {}
         for entity, limits in new.items():
@@ -246,11 +262,11 @@ class _Planner:
         Additions precede removals, so a client whose right is replaced keeps working.
         """
         state = self._state
-        others = state.users.keys() - self._declaration.users.keys()
+        undeclared = state.users.keys() - self._declaration.users.keys()
         protected = {
-            name for name in others if name == state.own_user or is_super_user(state, name)
+            name for name in undeclared if name == state.own_user or is_super_user(state, name)
         }
-        pruned = self._items_to_prune("users", others - protected)
+        pruned = self._items_to_prune("users", undeclared - protected)
         users = state.users | self._declaration.users | dict.fromkeys(pruned, User())
         added = self._added_rights()
         removed = self._items_to_prune("rights", state.rights - self._declaration.rights, command)
@@ -278,8 +294,12 @@ class _Planner:
     def _added_rights(self) -> list[Acl]:
         added = self._declaration.rights - self._state.rights
         if added and not self._state.has_authorizer:
-            texts = self.plan.warnings if self._options.development else self.plan.refusals
-            texts.append("the rights have no effect, because the cluster has no authorizer")
+            warnings_or_refusals = (
+                self.plan.warnings if self._options.development else self.plan.refusals
+            )
+            warnings_or_refusals.append(
+                "the rights have no effect, because the cluster has no authorizer"
+            )
             return []
         # Sort the entries for the cluster resource first, so that they are sent in one request.
         # Once the first such entry exists, the caller may lack the permission to add the others.
@@ -287,6 +307,8 @@ class _Planner:
 
     def _plan_password(self, name: str, user: User) -> None:
         state, options = self._state, self._options
+        # None means that the password could not be compared. A user without a password has no
+        # entry.
         matches = state.password_matches.get(name, False)
         if user.password is None:
             if name not in state.users and not user.groups:

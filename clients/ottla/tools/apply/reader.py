@@ -82,6 +82,7 @@ def parse_declaration(text: str, path: Path, *, needs_passwords: bool = True) ->
     """Parse a file's text. Paths of passwords and schemas are relative to the folder of `path`."""
     root, has_end_marker = parse_yaml(text, str(path))
     keys = {key: node for key, node in root.mapping().items() if not key.startswith("x-")}
+    # This call only rejects unknown keys. Keys that begin with "x-" are ignored.
     replace(root, value=keys).mapping(("cluster-id", *SECTIONS))
     sections: set[str] = {key for key in SECTIONS if key in keys and keys[key].value is not None}
     if not sections:
@@ -89,6 +90,7 @@ def parse_declaration(text: str, path: Path, *, needs_passwords: bool = True) ->
     declaration = Declaration(sections=sections, has_end_marker=has_end_marker)
     if "cluster-id" in keys:
         declaration.cluster_id = keys["cluster-id"].text()
+    # A missing section is read as an empty one.
     keys = dict.fromkeys(SECTIONS, replace(root, value=None)) | keys
     declaration.settings = _parse_settings(declaration, keys["settings"], RUN_TIME_BROKER_CONFIGS)
     for name, node in keys["topics"].mapping().items():
@@ -109,6 +111,7 @@ def parse_declaration(text: str, path: Path, *, needs_passwords: bool = True) ->
 
 
 def _invisible_characters(node: Node, key: str = "") -> Iterator[str]:
+    """Yield a warning for each key or value below `node` that has an invisible character."""
     text = node.value if isinstance(node.value, str) else ""
     if warning := invisible_warning("this entry", key + text):
         yield node.located(warning)
@@ -139,12 +142,12 @@ def _parse_settings(
             raise node.error(f"{name} is the state of an operation; use 'ottla config set' for it")
         if isinstance(node.value, list):
             node = replace(node, value=",".join(item.text() for item in node.value))
-        short = name.removeprefix("log.")
+        topic_level_name = name.removeprefix("log.")
         with _errors_located_at(node) as text:
-            values[name] = specs[name].canonical(setting_value(short, text))
+            values[name] = specs[name].canonical(setting_value(topic_level_name, text))
         if fault := specs[name].fault(values[name]):
             raise node.error(fault)
-        if short.startswith("retention.") and re.fullmatch("[1-9][0-9]{0,2}", text):
+        if topic_level_name.startswith("retention.") and re.fullmatch("[1-9][0-9]{0,2}", text):
             unit = name.rpartition(".")[2]
             declaration.warnings.append(
                 node.located(f"{name} is only {text} {unit}; is a unit missing?")
@@ -175,8 +178,10 @@ def _add_topic(declaration: Declaration, name: str, node: Node) -> None:
 def _add_user(
     declaration: Declaration, name: str, node: Node, folder: Path, needs_password: bool
 ) -> None:
-    if written := node.mapping().get("password"):
-        raise written.error("keep passwords out of this file: use password-env or password-file")
+    if password_node := node.mapping().get("password"):
+        raise password_node.error(
+            "keep passwords out of this file: use password-env or password-file"
+        )
     keys = node.mapping(_USER_KEYS)
     if "password-env" in keys and "password-file" in keys:
         raise node.error("password-env and password-file exclude each other")
@@ -276,12 +281,17 @@ def _parse_quota_limit(key: str, node: Node) -> float:
 
 
 def _parse_schemas(nodes: Mapping[str, Node], folder: Path) -> dict[str, Subject]:
+    """Parse the subjects, and order them so that each follows the subjects that it references."""
     subjects = {name: _parse_subject(node, folder) for name, node in nodes.items()}
     graph = {}
     for name, subject in subjects.items():
-        used = {path: path for path in imports_of(subject.kind, subject.text)}
-        used |= {reference.name: reference.subject for reference in subject.references}
-        graph[name] = {full_name(target_name, name) for target_name in used.values()}
+        subject_by_reference = {path: path for path in imports_of(subject.kind, subject.text)}
+        subject_by_reference |= {
+            reference.name: reference.subject for reference in subject.references
+        }
+        graph[name] = {
+            full_name(target_name, name) for target_name in subject_by_reference.values()
+        }
     versioned_edges = {
         (full_name(reference.subject, name), name)
         for name, subject in subjects.items()

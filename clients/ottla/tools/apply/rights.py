@@ -69,27 +69,27 @@ def locked_out(state: State, rights: Set[Acl], users: Mapping[str, User]) -> str
     `rights` and `users` are the state after the change. A client does not know from which address
     the brokers see it connect, so every host that occurs in an ACL entry is checked.
     """
-    old, new = (
+    old_cluster_acls, new_cluster_acls = (
         {acl for acl in entries if acl.resource is ResourceType.CLUSTER}
         for entries in (state.rights, rights)
     )
-    before, after = (
+    rules_before, rules_after = (
         AccessRules(acls, super_users=state.super_users, allow_if_no_acl=state.allow_if_no_acl)
-        for acls in (old, new)
+        for acls in (old_cluster_acls, new_cluster_acls)
     )
     principals = {f"User:{state.own_user}"}
     if state.own_user is None:
-        principals = {EVERYONE, *(acl.principal for acl in old | new)}
+        principals = {EVERYONE, *(acl.principal for acl in old_cluster_acls | new_cluster_acls)}
         principals.update(f"User:{name}" for name in (*state.users, *users))
-    hosts = {WILDCARD, *(acl.host.partition("/")[0] for acl in old | new)}
+    hosts = {WILDCARD, *(acl.host.partition("/")[0] for acl in old_cluster_acls | new_cluster_acls)}
     for principal, host, operation in itertools.product(
         sorted(principals), hosts, (Operation.ALTER, Operation.DESCRIBE)
     ):
         name = principal.removeprefix("User:")
         request = (principal, host, operation, ResourceType.CLUSTER, CLUSTER_NAME)
         if (
-            before.decide(*request, state.users.get(name, User()).groups).is_allowed
-            and not after.decide(*request, users.get(name, User()).groups).is_allowed
+            rules_before.decide(*request, state.users.get(name, User()).groups).is_allowed
+            and not rules_after.decide(*request, users.get(name, User()).groups).is_allowed
         ):
             return principal
     return None

@@ -25,7 +25,9 @@ def latest_schemas(registry: RegistryClient) -> dict[str, Subject]:
     The same schema would have a different version number in another cluster.
     """
     latest = {
-        schema.subject: schema for schema in registry.schemas(latestOnly=True, subjectPrefix=":*:")
+        # The prefix ":*:" selects the subjects of all contexts.
+        schema.subject: schema
+        for schema in registry.schemas(latestOnly=True, subjectPrefix=":*:")
     }
     subjects = {}
     for name, schema in latest.items():
@@ -42,6 +44,7 @@ def latest_schemas(registry: RegistryClient) -> dict[str, Subject]:
 
 
 def compare(registry: RegistryClient, wanted: Mapping[str, Subject]) -> dict[str, SubjectState]:
+    """Return what the registry reports about each declared schema, by subject."""
     states = {}
     versions: dict[str, int | None] = dict.fromkeys(wanted)
     for name, subject in wanted.items():
@@ -151,6 +154,7 @@ def _find_version(
 def _request_or_empty(
     registry: RegistryClient, method: str, *path: str, body: Any = None
 ) -> dict[str, Any]:
+    """Send a request, and return its JSON object, or an empty one for HTTP 404."""
     try:
         return registry.object(method, *path, body=body)
     except RegistryError as error:

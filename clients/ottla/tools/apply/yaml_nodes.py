@@ -61,6 +61,7 @@ class Node:
         return ConfigError(self.located(text))
 
     def mapping(self, known: Collection[str] | None = None) -> dict[str, Node]:
+        """Return the entries of a mapping. Raises ConfigError for a key that is not in `known`."""
         if self.value is None:
             return {}
         if not isinstance(self.value, dict):
@@ -83,6 +84,7 @@ class Node:
         return self.value
 
     def count(self, maximum: int) -> int:
+        """Return the value as a whole number from 1 to `maximum`."""
         text = self.text().strip()
         if not re.fullmatch("[1-9][0-9]{0,9}", text) or int(text) > maximum:
             raise self.error(f"expected a whole number from 1 to {maximum}, not '{shown(text)}'")
@@ -202,6 +204,7 @@ class _Composer:
                     f"replace U+{ord(key.value[0]):04X} with a plain space or quote"
                 )
             node = replace(self.node(next(self._events), depth + 1), line=location.line)
+            # YAML's merge key copies the entries of other mappings. Explicit keys take precedence.
             if key.value == "<<" and not key.style:
                 for source in node.value if isinstance(node.value, list) else [node]:
                     for name, value in source.mapping().items():

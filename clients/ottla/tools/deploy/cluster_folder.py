@@ -402,7 +402,7 @@ def _environment_files(file: Path | None) -> dict[str, bytes]:
             name = f"{FILES}/{variable.lower()}"
             try:
                 files[name] = (file.parent / Path(value).expanduser()).read_bytes()
-            except OSError as error:  # # quote no value, which may be a secret key
+            except OSError as error:  # quote no value, which may be a secret key
                 raise ConfigError(
                     f"{file}: cannot read the file that {variable} names: {error.strerror}"
                 ) from None

@@ -158,8 +158,8 @@ class LocalCluster:
             raise ConfigError(f"the cluster in {self.directory} was deleted")
         self.plan, self._initialised = stored.plan, stored._initialised
         for node_id, process in stored._processes.items():
-            known = self._processes.get(node_id)
-            if known is None or known.identity != process.identity:
+            own_process = self._processes.get(node_id)
+            if own_process is None or own_process.identity != process.identity:
                 self._processes[node_id] = process
 
     def save(self) -> None:
@@ -401,12 +401,13 @@ class LocalCluster:
         errors = [line for line in lines if line.startswith("error: ")]
         if errors:
             return f"node {node_id} stopped: {errors[-1].removeprefix('error: ')}"
-        shown = "\n".join(lines[-_OUTPUT_LINES_SHOWN:])
-        tail = f"; it printed:\n{shown}" if shown else f"; see {self.log_file(node_id)}"
+        last_output = "\n".join(lines[-_OUTPUT_LINES_SHOWN:])
+        tail = f"; it printed:\n{last_output}" if last_output else f"; see {self.log_file(node_id)}"
         return f"node {node_id} stopped unexpectedly{tail}"
 
     def signal(self, node_id: int, number: signal.Signals) -> None:
         """Send a signal to a node that must be running."""
+        # This call raises an error if the plan has no such node.
         self.plan.node(node_id)
         process = self.process(node_id)
         if process is None or not process.send(number):
@@ -501,21 +502,23 @@ class LocalCluster:
     def _terminate(
         self, processes: Mapping[int, NodeProcess | None], timeout_seconds: float
     ) -> bool:
+        """Send SIGTERM, and SIGKILL after the time-out. Return whether all stopped cleanly."""
         deadline = time.monotonic() + timeout_seconds
-        clean = True
+        is_clean = True
         running = {n: process for n, process in processes.items() if process is not None}
         for process in running.values():
             process.send(signal.SIGTERM)
             process.send(signal.SIGCONT)  # a paused process would never handle SIGTERM
         for node_id, process in running.items():
             if not process.wait_ended(max(0.0, deadline - time.monotonic())):
-                clean = False
+                is_clean = False
                 process.send(signal.SIGKILL)
             self._reap(node_id)
-            clean = clean and process.exit_code() in (None, 0)
-        return clean
+            is_clean = is_clean and process.exit_code() in (None, 0)
+        return is_clean
 
     def _reap(self, node_id: int) -> None:
+        """Wait until a signalled node has ended, and remove its process from the state file."""
         process = self._processes.pop(node_id)
         if not process.wait_ended(_KILL_SECONDS_MAX):
             raise OttlaError(f"node {node_id} (process {process.identity.pid}) does not end")

@@ -99,7 +99,9 @@ class Control:
         self._folder: Path | None = None
         self._temporary: TemporaryFolder | None = None
         """The folder's owner, or None if the folder belongs to another process."""
+        # The kept commands with their arguments, as kept.json stores them.
         self._persistent_commands: dict[str, Mapping[str, Any]] = {}
+        # `_started` and `_paused` have the process that was started or paused for each node id.
         self._started: dict[int, ProcessIdentity | None] = {}
         self._paused: dict[int, ProcessIdentity | None] = {}
         self._resumers: dict[int, subprocess.Popen[bytes]] = {}
@@ -132,9 +134,9 @@ class Control:
 
     def start_all(self) -> None:
         cluster = self._cluster()
-        before = set(cluster.running())
+        already_running = set(cluster.running())
         cluster.start_all(tied=True, arguments=self._control_arguments())
-        for node_id in set(cluster.running()) - before:
+        for node_id in set(cluster.running()) - already_running:
             self._started[node_id] = self._identity(node_id)
 
     def pause(self, node_id: int) -> None:
@@ -150,6 +152,7 @@ class Control:
         self._paused.pop(node_id, None)
         self._kill_resume_watchdog(node_id)
         if self._persistent_commands:
+            # An empty request only makes the node apply kept.json.
             self._exchange([node_id], {})
 
     def paused(self) -> set[int]:
@@ -169,7 +172,7 @@ class Control:
         raise OttlaError(f"node {node_id} does not run, or is paused")
 
     def call_all(self, command: str, /, **arguments: Any) -> dict[int, Any]:
-        """Run a command once in all nodes that are awake, in parallel. Return their results."""
+        """Run a command once in all running, unpaused nodes, in parallel. Return their results."""
         return self._exchange(self.unpaused_nodes(), {"command": command, "arguments": arguments})
 
     def keep(self, command: str, /, **arguments: Any) -> None:
@@ -179,17 +182,18 @@ class Control:
         when they start or resume. Such a node sees only the latest arguments, so the arguments must
         describe a complete state, not an increment.
         """
-        before, awake = self._persistent_commands, self.unpaused_nodes()
-        self._write_persistent_commands({**before, command: arguments})
+        previous_commands, unpaused = self._persistent_commands, self.unpaused_nodes()
+        self._write_persistent_commands({**previous_commands, command: arguments})
         try:
-            self._exchange(awake, {})
+            self._exchange(unpaused, {})
         except OttlaError:
             self._write_persistent_commands(
-                before
+                previous_commands
             )  # else every later command and start would fail too
             raise
 
     def _kill_resume_watchdog(self, node_id: int) -> None:
+        """End the process that would resume this paused node if the test died."""
         if (resumer := self._resumers.pop(node_id, None)) is not None:
             with resumer:
                 resumer.kill()
@@ -213,8 +217,8 @@ class Control:
         A node that exits meanwhile is missing from the results.
         """
         line = json.dumps(request).encode() + b"\n"
-        waiting = list(node_ids)
-        for node_id in waiting:
+        pending_ids = list(node_ids)
+        for node_id in pending_ids:
             if self._identity(node_id) not in (None, self._started.get(node_id)):
                 raise OttlaError(
                     f"node {node_id} accepts no commands, because this test did not start it; "
@@ -223,12 +227,14 @@ class Control:
         results: dict[int, Any] = {}
         deadline = monotonic() + SECONDS_MAX
         while True:
-            results |= self._try_exchange(waiting, line)
-            waiting = [n for n in waiting if n not in results and self._identity(n)]
-            if not waiting:
+            results |= self._try_exchange(pending_ids, line)
+            pending_ids = [n for n in pending_ids if n not in results and self._identity(n)]
+            if not pending_ids:
                 return results
             if monotonic() > deadline:
-                raise OttlaError(f"node {waiting[0]} did not respond within {SECONDS_MAX:.0f} s")
+                raise OttlaError(
+                    f"node {pending_ids[0]} did not respond within {SECONDS_MAX:.0f} s"
+                )
             sleep(_POLL_SECONDS)
 
     def _try_exchange(self, node_ids: Iterable[int], line: bytes) -> dict[int, Any]:

@@ -39,6 +39,7 @@ class Leaders:
 
 def check_killable(cluster: LocalCluster, node_id: int) -> None:
     """Raise OttlaError unless the node runs, and this process can signal it."""
+    # This call raises an error if the plan has no such node.
     cluster.plan.node(node_id)
     if cluster.process(node_id) is not None:
         return

@@ -40,5 +40,5 @@ def left_as_found(directory: Path, made: Sequence[Path]) -> Iterator[None]:
             elif not cluster.has_partition_logs():
                 cluster.empty()
             for folder in made:
-                folder.rmdir()  # # fails if the folder is not empty
+                folder.rmdir()  # fails if the folder is not empty
         raise

@@ -8,6 +8,9 @@ cluster that cannot be read is recorded as *unseen*, with the reason.
 The parameter `local` is the cluster's folder if `ottla up` runs it on this machine, and otherwise
 None. To *dial* an address means to connect to it. An *isolated* broker runs, but reports that it is
 cut off from its cluster.
+
+`ClusterFacts` lists such parts twice: `unseen` is for the health checks, and `unread` for the
+production checklist. A *probe* is the `AddressFacts` of one dialled address.
 """
 
 from __future__ import annotations
@@ -214,9 +217,11 @@ def observe(
     members = {broker.broker_id for broker in cluster.brokers if not broker.fenced}
     partitions = [partition for topic in all_topics for partition in topic.partitions]
     if local is None:
-        http = {b: http_address_of(admin, b, addresses[b]) for b in members}
+        http_addresses = {b: http_address_of(admin, b, addresses[b]) for b in members}
     else:
-        http = {node.node_id: local.plan.http_address(node.node_id) for node in local.plan.nodes}
+        http_addresses = {
+            node.node_id: local.plan.http_address(node.node_id) for node in local.plan.nodes
+        }
     demoted = demoted_brokers(admin, members)
     rows = []
     for broker_id in sorted(addresses):
@@ -232,7 +237,7 @@ def observe(
                 leads=sum(p.leader_id == broker_id for p in partitions),
                 replicas=len(hosted),
                 out_of_sync=sum(broker_id in lagging_replicas(p) for p in hosted),
-                http=http.get(broker_id),
+                http=http_addresses.get(broker_id),
                 demoted=broker_id in demoted,
             )
         )
@@ -307,16 +312,16 @@ def _list_partition_offsets(
     admin: Admin, topics: Sequence[TopicDescription], spec: OffsetSpec
 ) -> dict[tuple[str, int], int]:
     """Return the offset of each partition that has a leader."""
-    led = [
+    with_leader = [
         (topic.name, partition.index)
         for topic in topics
         for partition in topic.partitions
         if partition.leader_id is not None
     ]
-    if not led:
+    if not with_leader:
         return {}
-    listed = admin.list_offsets(dict.fromkeys(led, spec))
-    return {key: listed[key].offset or 0 for key in led}
+    results = admin.list_offsets(dict.fromkeys(with_leader, spec))
+    return {key: results[key].offset or 0 for key in with_leader}
 
 
 def observe_for_doctor(
@@ -369,32 +374,35 @@ def observe_for_doctor(
 def _dial_all(
     bootstrap: str, local: LocalCluster | None, security: Security | None
 ) -> ClusterFacts:
+    """Dial the bootstrap addresses, the local nodes, and every address that a broker advertises."""
     nodes: list[NodeFacts] = []
     bootstrap_addresses = [str(address) for address in parse_bootstrap(bootstrap)]
-    known: dict[str, int | None] = dict.fromkeys(bootstrap_addresses)
+    node_id_by_address: dict[str, int | None] = dict.fromkeys(bootstrap_addresses)
     if local is not None:
         lost_ids = lost_voters(local)
         for node in local.plan.nodes:
             address = local.plan.address(node.node_id)
-            known[address] = node.node_id
+            node_id_by_address[address] = node.node_id
             alive = local.process(node.node_id) is not None
-            why = "" if alive else local.why_ended(node.node_id)
-            nodes.append(NodeFacts(node.node_id, address, alive, why, node.node_id in lost_ids))
+            why_ended = "" if alive else local.why_ended(node.node_id)
+            nodes.append(
+                NodeFacts(node.node_id, address, alive, why_ended, node.node_id in lost_ids)
+            )
     advertised: dict[str, int] = {}
     dialled: dict[str, AddressFacts] = {}
     places: dict[int, BrokerPlace] = {}
     isolated: list[Isolation] = []
-    waiting = list(known)
-    while waiting:
-        address = waiting.pop(0)
+    undialled = list(node_id_by_address)
+    while undialled:
+        address = undialled.pop(0)
         dialled[address], brokers = _dial(address, security, isolated.append)
         for broker in brokers:
-            where = str(Address(broker.host, broker.port))
-            advertised[where] = broker.broker_id
+            broker_address = str(Address(broker.host, broker.port))
+            advertised[broker_address] = broker.broker_id
             places[broker.broker_id] = BrokerPlace(broker.host, broker.rack)
-            if where not in dialled and where not in waiting:
-                waiting.append(where)
-    by_id = {**known, **advertised}
+            if broker_address not in dialled and broker_address not in undialled:
+                undialled.append(broker_address)
+    by_id = {**node_id_by_address, **advertised}
     folder = None if local is None else local.directory
     return ClusterFacts(
         nodes=nodes,
@@ -453,6 +461,7 @@ def _with_fenced_brokers(
 
 
 def _stalled_members(admin: Admin) -> list[Finding]:
+    """Return a hint for each member of a stable group that does not fetch its partitions."""
     try:
         stable = [group for group in admin.list_groups() if group.state == "Stable"]
         positions = positions_of_all(admin, stable[:GROUPS_MAX])
@@ -468,6 +477,7 @@ def _stalled_members(admin: Admin) -> list[Finding]:
 
 
 def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
+    """Add the partitions, their reassignments and settings, and whether any quota exists."""
     unseen = [*facts.unseen]
     topics, moves, targets, settings, has_quotas = [], [], None, {}, None
     with contextlib.suppress(OttlaError):
@@ -562,12 +572,16 @@ def _with_brokers(facts: ClusterFacts, security: Security | None) -> ClusterFact
 
 
 def _throttle_owners(admin: Admin, broker_id: int) -> list[int | None]:
+    """Return where this broker's throttled rates were set at run time: its id, or None for the
+    cluster-wide default.
+    """
     owners = {"broker (dynamic)": broker_id, _CLUSTER_WIDE_SOURCE: None}
     entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)), RATES)
     return [owners[entry.source] for entry in entries if entry.source in owners]
 
 
 def _read_report_setting(admin: Admin, broker_id: int, name: str) -> str:
+    """Return a report that a broker offers as the value of the setting `name`, or ""."""
     entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)), [name])
     return next((entry.value or "" for entry in entries if entry.name == name), "")
 
@@ -584,11 +598,11 @@ def _with_problems(
     """
     responding = _responding_brokers(facts)
     addresses = {node.node_id: node.address for node in facts.nodes if node.process_alive}
-    ports = {i: local.plan.http_address(i) for i in addresses} if local is not None else {}
+    http_by_node = {i: local.plan.http_address(i) for i in addresses} if local is not None else {}
     addresses |= responding
 
     def report_of(node_id: int) -> list[ReportedProblem] | Reason:
-        if (http := ports.get(node_id)) is None:
+        if (http := http_by_node.get(node_id)) is None:
             return report_of_node(addresses[node_id], node_id, security)
         problems = problems_at(http, f"node {node_id}")
         return Reason.NO_RESPONSE if problems is None else problems
@@ -605,6 +619,7 @@ def _with_problems(
 def _with_report(
     facts: ClusterFacts, node_id: int, report: Sequence[ReportedProblem] | Reason
 ) -> ClusterFacts:
+    """Add a node's problems. A `Reason` in their place is why they could not be read."""
     if isinstance(report, Reason):
         unseen = UncheckedPart(f"the problems of node {node_id}", report)
         return replace(facts, unseen=[*facts.unseen, unseen])

@@ -54,7 +54,7 @@ def isolation_at(address: str, security: Security | None) -> Isolation | None:
             if not status.cause:
                 return None
             metadata = connection.request(ApiKey.METADATA, MetadataRequest([]), MetadataResponse)
-        steps = steps_from_json(steps_as_json(status.steps))  # # the round trip validates the steps
+        steps = steps_from_json(steps_as_json(status.steps))  # the round trip validates the steps
     except (OttlaError, ValueError, KeyError):
         return None
     reported = Problem(ProblemKind.BROKER_ISOLATED, status.cause, status.remedy, steps)

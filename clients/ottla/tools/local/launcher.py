@@ -197,13 +197,13 @@ def shared_launcher() -> Launcher | None:
 
     Returns None if this system has no launcher. Raises ServerMissing if no server is installed.
     """
-    if (from_system := inherited_by_fork()) is None:
+    if (process_state := inherited_by_fork()) is None:
         return None
     # If a test changes what a child would inherit, such as a variable or its network namespace,
     # its next nodes need a new launcher.
     environment = processes.node_environment()
     environment.pop("PYTEST_CURRENT_TEST", None)  # differs in every test
-    inherited = (processes.server_command(), environment, from_system)
+    inherited = (processes.server_command(), environment, process_state)
     with _lock:
         if _launchers:
             last = _launchers[-1]

@@ -62,9 +62,11 @@ def add_lost_voters(cluster: LocalCluster) -> list[int]:
         lines = _voter_mark_path(cluster, node.node_id).read_text("utf-8").splitlines()
         directory_id = uuid_from_text(dict(line.split("=", 1) for line in lines)["directory.id"])
         with Admin(cluster.plan.bootstrap, security=cluster.security) as admin:
-            known = {voter.node_id: voter.directory_id for voter in admin.describe_quorum().voters}
-            if known.get(node.node_id) != directory_id:
-                if node.node_id in known:
+            directory_id_by_voter = {
+                voter.node_id: voter.directory_id for voter in admin.describe_quorum().voters
+            }
+            if directory_id_by_voter.get(node.node_id) != directory_id:
+                if node.node_id in directory_id_by_voter:
                     admin.remove_voter(node.node_id)
                 admin.add_voter(
                     node.node_id,

@@ -56,13 +56,13 @@ class Follower:
 
     def _is_rotated(self) -> bool:
         try:
-            now = self.path.stat()
+            at_path = self.path.stat()
         except FileNotFoundError:
             return False
         if self._file is None:
             return True
         opened = os.fstat(self._file.fileno())
-        return (opened.st_dev, opened.st_ino) != (now.st_dev, now.st_ino)
+        return (opened.st_dev, opened.st_ino) != (at_path.st_dev, at_path.st_ino)
 
     def _read_whole_lines(self) -> list[str]:
         if self._file is None:

@@ -26,7 +26,7 @@ class TemporaryFolder:
         self.path = Path(tempfile.mkdtemp(prefix=prefix, dir=parent))
         unpublished = self.path / f"{_LOCK_NAME}.new"
         self._lock: int | None = os.open(unpublished, os.O_CREAT | os.O_RDWR, 0o600)
-        with contextlib.suppress(OSError):  # # without file locks, no later run removes the folder
+        with contextlib.suppress(OSError):  # without file locks, no later run removes the folder
             lock_file(self._lock)
             # The file gets its name after it is locked, or the folder would look abandoned.
             unpublished.rename(self.path / _LOCK_NAME)

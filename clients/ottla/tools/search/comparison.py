@@ -43,6 +43,8 @@ class Comparison:
         self._value = parse(text)
         is_quoted = isinstance(self._value, str)
         self.string: str = self._value if is_quoted else text
+        # `string` is the wanted value without quotes. `_time` and `_number` are None unless it can
+        # be read as such.
         self._time = _as_time(self.string)
         self.is_instant = bool(self._time and _DATE_AND_TIME.match(text))
         """Whether the wanted value is an unquoted date and time.
@@ -128,5 +130,7 @@ def _as_time(value: Any) -> tuple[datetime, str] | None:
         moment = datetime.fromisoformat(value.removesuffix(" UTC"))
     except ValueError:
         return None
-    rest = _BELOW_MICROSECOND.search(value)
-    return moment.replace(tzinfo=moment.tzinfo or UTC), rest[1].rstrip("0") if rest else ""
+    extra_digits = _BELOW_MICROSECOND.search(value)
+    return moment.replace(tzinfo=moment.tzinfo or UTC), extra_digits[1].rstrip(
+        "0"
+    ) if extra_digits else ""

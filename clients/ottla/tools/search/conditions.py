@@ -113,6 +113,7 @@ class Joined(Condition):
     conditions: Sequence[Condition]
 
     def test(self, candidate: Candidate) -> bool | None:
+        # One result decides the whole: True for "or", and False for "and".
         decisive, is_unknown = self.word == "or", False
         for condition in self.conditions:
             if (result := condition.test(candidate)) is decisive:
@@ -143,6 +144,7 @@ class Field(Condition):
     comparison: Comparison
 
     def test(self, candidate: Candidate) -> bool | None:
+        # A `note` says why the value was not decoded, so the result is unknown.
         if candidate.is_too_large or (not candidate.documents() and candidate.value().note):
             return None
         values = [
@@ -168,6 +170,8 @@ class Field(Condition):
 
 @dataclass(frozen=True)
 class Header(Condition):
+    """Compares the values of the record's headers with this name."""
+
     name: str
     comparison: Comparison
 
@@ -188,11 +192,15 @@ class Header(Condition):
 
 @dataclass(frozen=True)
 class Key(Condition):
+    """Compares the record's key, as it is stored or as it is decoded."""
+
     comparison: Comparison
 
     def test(self, candidate: Candidate) -> bool:
-        is_stored = self.comparison.sign == "=" and candidate.record.key == self._key_bytes
-        return is_stored or self._accepts(candidate.decoder.key(candidate.record))
+        equals_stored_bytes = (
+            self.comparison.sign == "=" and candidate.record.key == self._key_bytes
+        )
+        return equals_stored_bytes or self._accepts(candidate.decoder.key(candidate.record))
 
     def narrow(self, sieve: Sieve) -> None:
         wanted = self.comparison
@@ -234,6 +242,7 @@ class Contains(Condition):
 
     def __init__(self, text: str) -> None:
         self._text = text
+        # `folded` is lower case. `_squeezed` also lacks the optional spacing of JSON.
         self._folded = folded(text)
         self._squeezed = _strip_json_spacing(self._folded) or self._folded
         self._hex = hex_bytes(text)

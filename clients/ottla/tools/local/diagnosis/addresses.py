@@ -38,23 +38,31 @@ _FIX_BOOTSTRAP_ADDRESS_STEP: Final = manual_step(
 
 
 def check_addresses(facts: ClusterFacts) -> Iterator[Finding]:
-    alive = {node.address: node.node_id for node in facts.nodes if node.process_alive}
-    stopped = {node.address for node in facts.nodes} - alive.keys()
+    """Report each address that does not respond, unless another finding explains the failure."""
+    running_id_by_address = {
+        node.address: node.node_id for node in facts.nodes if node.process_alive
+    }
+    stopped_addresses = {node.address for node in facts.nodes} - running_id_by_address.keys()
     for address in facts.addresses:
-        if address.error is None or address.address in stopped:
+        if address.error is None or address.address in stopped_addresses:
             continue
-        if address.address in facts.fenced_brokers.values() and address.address not in alive:
-            continue  # # `nodes.fenced_brokers` reports this broker
-        if address.address in alive and facts.has_problem(*NOT_REGISTERED_PROBLEMS):
+        if (
+            address.address in facts.fenced_brokers.values()
+            and address.address not in running_id_by_address
+        ):
+            continue  # `nodes.fenced_brokers` reports this broker
+        if address.address in running_id_by_address and facts.has_problem(*NOT_REGISTERED_PROBLEMS):
             continue
         if address.failure is DialFailure.ISOLATED:
-            continue  # # the node reports this problem itself
+            continue  # the node reports this problem itself
         if address.failure is DialFailure.REFUSED_CLIENT:
             text = "name your user with --user, or the cluster with --cluster"
             step = manual_step(Action.CHANGE_CLIENTS, text)
             yield Finding.with_steps(FindingKind.CLIENT_REFUSED, address.error, step)
         else:
-            yield _unreachable_finding(facts, address, local_id=alive.get(address.address))
+            yield _unreachable_finding(
+                facts, address, local_id=running_id_by_address.get(address.address)
+            )
 
 
 def _unreachable_finding(
@@ -64,10 +72,10 @@ def _unreachable_finding(
     kind, broker_id = FindingKind.ADDRESS_UNREACHABLE, address.broker_id
     if broker_id is None:
         subject = address.address
-        explained = bootstrap_address_finding(address.address, address.failure)
+        specific_finding = bootstrap_address_finding(address.address, address.failure)
     else:
         subject = f"broker {broker_id} advertises {address.address}, which"
-        explained = advertised_address_finding(
+        specific_finding = advertised_address_finding(
             broker_id, address.address, address.failure, facts.asked
         )
     problem = f"{subject} does not answer ({address.error})"
@@ -75,15 +83,15 @@ def _unreachable_finding(
         text = f"the process runs but does not serve: 'ottla logs {local_id}' says why"
         step = manual_step(Action.INVESTIGATE, text, node_ids=[local_id])
         return Finding.with_steps(kind, problem, step)
-    if explained is not None:
-        return explained
+    if specific_finding is not None:
+        return specific_finding
     if broker_id is None:
         return Finding.with_steps(kind, problem, *_bootstrap_address_steps(facts, address.address))
-    correct = manual_step(
+    correct_step = manual_step(
         Action.CHANGE_SETTINGS, "correct its advertised.listeners", node_ids=[broker_id]
     )
     start = start_step("broker", [broker_id])
-    return Finding.with_steps(kind, problem, start, correct.only_if("if it runs"))
+    return Finding.with_steps(kind, problem, start, correct_step.only_if("if it runs"))
 
 
 def _bootstrap_address_steps(facts: ClusterFacts, address: str) -> list[Step]:
@@ -131,12 +139,12 @@ def check_metadata_agreement(facts: ClusterFacts) -> Iterator[Finding]:
     known_brokers = frozenset().union(*(address.brokers_seen for address in responding))
     wait = manual_step(Action.WAIT, "wait a few seconds")
     for address in responding:
-        if unseen := known_brokers - address.brokers_seen:
+        if missing_ids := known_brokers - address.brokers_seen:
             node_ids = [] if address.broker_id is None else [address.broker_id]
             restart = manual_step(Action.RESTART_NODE, "restart that broker", node_ids=node_ids)
             yield Finding.with_steps(
                 FindingKind.METADATA_LAGS,
-                f"{address.address} does not see broker {', '.join(map(str, sorted(unseen)))}",
+                f"{address.address} does not see broker {', '.join(map(str, sorted(missing_ids)))}",
                 replace(wait, text=f"its metadata lags: {wait.text}"),
                 restart.only_if("if it still lags"),
             )

@@ -124,8 +124,8 @@ class ClusterFacts:
 
     @property
     def active_controller_id(self) -> int | None:
-        known = (address.controller_id for address in self.addresses)
-        return next((node_id for node_id in known if node_id is not None), None)
+        reported_ids = (address.controller_id for address in self.addresses)
+        return next((node_id for node_id in reported_ids if node_id is not None), None)
 
     @property
     def members(self) -> frozenset[int]:
@@ -160,6 +160,7 @@ class ClusterFacts:
         return {
             replica
             for partition in partitions
+            # Use the ISR. If it is empty, use the eligible leader replicas, or else all replicas.
             for replica in partition.isr
             or self.eligible.get((partition.topic, partition.index))
             or partition.replicas

@@ -49,16 +49,24 @@ def _leftover_throttles(facts: ClusterFacts) -> Iterator[Finding]:
     """Report throttles that no reassignment uses. They are only hints, as they may be intended."""
     if facts.targets is None:
         return
+    # `LISTS` are the topic settings that list throttled replicas, and `RATES` are the broker
+    # settings with the rates. `facts.targets` has the partitions that are being reassigned.
     throttled_replicas = {
         topic: [entry for name in LISTS for entry in split_list(settings.get(name, ""))]
         for topic, settings in facts.topic_settings.items()
     }
-    in_use = {entry.topic for entry in entries_of(facts.targets, facts.topic_settings)}
-    in_use |= {topic for topic, _ in facts.targets if "*" in throttled_replicas.get(topic, ())}
+    throttled_moving_topics = {
+        entry.topic for entry in entries_of(facts.targets, facts.topic_settings)
+    }
+    throttled_moving_topics |= {
+        topic for topic, _ in facts.targets if "*" in throttled_replicas.get(topic, ())
+    }
     # A broker's throttled rate applies to all reassignments. Report it only if no reassignment uses
     # a throttle and this user can see all topics, because a hidden topic may need it.
     for broker_id in (
-        () if in_use or HIDDEN_TOPICS_LABEL in facts.unread else facts.throttled_brokers
+        ()
+        if throttled_moving_topics or HIDDEN_TOPICS_LABEL in facts.unread
+        else facts.throttled_brokers
     ):
         if broker_id is None:
             yield _leftover_throttle_finding(
@@ -69,7 +77,9 @@ def _leftover_throttles(facts: ClusterFacts) -> Iterator[Finding]:
                 f"broker {broker_id}", _unset_step(*RATES, "--broker", broker_id)
             )
     topics = sorted(
-        topic for topic in throttled_replicas.keys() - in_use if throttled_replicas[topic]
+        topic
+        for topic in throttled_replicas.keys() - throttled_moving_topics
+        if throttled_replicas[topic]
     )
     for topic in topics[:_THROTTLES_SHOWN_MAX]:
         yield _leftover_throttle_finding(f"topic {topic}", _unset_step(*LISTS, "--topic", topic))

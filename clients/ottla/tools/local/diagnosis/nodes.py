@@ -35,11 +35,13 @@ AUTO_JOIN: Final = "controller.quorum.auto.join.enable"
 _VOTERS_MIN: Final = 3
 """A smaller quorum does not survive the loss of a voter."""
 _MISSING_NODE_PROBLEMS: Final = {ProblemKind.NO_QUORUM.value, ProblemKind.BROKER_ISOLATED.value}
+"""The problems that stopped nodes can cause on the nodes that still run."""
 _SILENT_VOTER_CAUSES: Final = {
     ProblemKind.NOT_A_VOTER.value,
     ProblemKind.CONTROLLER_STUCK.value,
     ProblemKind.METADATA_REMOVED.value,
 }
+"""The problems that explain why a running controller does not respond to the active one."""
 
 
 def stopped_nodes(facts: ClusterFacts) -> Iterator[Finding]:
@@ -76,8 +78,8 @@ def reported_problems(facts: ClusterFacts) -> Iterator[Finding]:
     has_unfenced_dead = facts.active_controller_id is None and bool(facts.unreachable_brokers)
     for problem in facts.problems:
         if not (has_unfenced_dead and problem.kind == ProblemKind.BROKER_UNREACHABLE.value):
-            shared = replace(_with_corrected_remedy(facts, problem), node="")
-            reporters.setdefault(shared, {})[problem.node] = None
+            without_node = replace(_with_corrected_remedy(facts, problem), node="")
+            reporters.setdefault(without_node, {})[problem.node] = None
     for problem, names in reporters.items():
         yield Finding(
             f"{', '.join(names)}: {problem.cause}",
@@ -112,9 +114,11 @@ def _with_corrected_remedy(facts: ClusterFacts, problem: ReportedProblem) -> Rep
 def fenced_brokers(facts: ClusterFacts) -> Iterator[Finding]:
     """Report fenced brokers, even those without replicas. Local nodes have their own findings."""
     local_ids = {node.node_id for node in facts.nodes}
-    explaining = {kind.value for kind in (ProblemKind.BROKER_ISOLATED, *NOT_REGISTERED_PROBLEMS)}
+    explaining_kinds = {
+        kind.value for kind in (ProblemKind.BROKER_ISOLATED, *NOT_REGISTERED_PROBLEMS)
+    }
     for broker_id, address in sorted(facts.fenced_brokers.items()):
-        if broker_id in local_ids or facts.kinds_reported_by(broker_id) & explaining:
+        if broker_id in local_ids or facts.kinds_reported_by(broker_id) & explaining_kinds:
             continue
         if facts.has_responded(broker_id):
             yield Finding.with_steps(
@@ -152,10 +156,11 @@ def _lost_broker_steps(facts: ClusterFacts, broker_id: int) -> list[Step]:
 
 def _can_remove_broker(facts: ClusterFacts, broker_id: int) -> bool:
     """Return whether each replica of the broker has a leader, and another broker to move to."""
-    is_known = all(
+    sees_all_partitions = all(
         unseen.subject not in (HIDDEN_TOPICS_LABEL, "the partitions") for unseen in facts.unseen
     )
-    if not is_known or not facts.has_goals:
+    # `has_goals` means that the cluster accepts `ottla broker remove`.
+    if not sees_all_partitions or not facts.has_goals:
         return False
     usable = {live_id for live_id in facts.live_brokers if not facts.is_drained(live_id)}
     return all(

@@ -81,6 +81,9 @@ def check_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator
 def _leaderless_findings(
     facts: ClusterFacts, partitions: Sequence[PartitionState]
 ) -> Iterator[Finding]:
+    """Report partitions without a leader, grouped by whether the brokers with their records are
+    live.
+    """
     live = facts.live_brokers
     waiting_for_broker = [
         partition for partition in partitions if not facts.brokers_with_records([partition]) <= live
@@ -134,22 +137,32 @@ def _unclean_election_steps(
         facts, {replica for partition in partitions for replica in partition.replicas}
     )
     lost_brokers -= (facts.members - facts.fenced_brokers.keys()) | facts.stopped_nodes
-    failing = {ProblemKind.LOG_DIRECTORY_OFFLINE.value}
-    usable = {broker_id for broker_id in live if not facts.kinds_reported_by(broker_id) & failing}
-    indexes: dict[str, list[int]] = {}
+    disk_failure_kinds = {ProblemKind.LOG_DIRECTORY_OFFLINE.value}
+    usable = {
+        broker_id
+        for broker_id in live
+        if not facts.kinds_reported_by(broker_id) & disk_failure_kinds
+    }
+    indexes_by_topic: dict[str, list[int]] = {}
     for partition in partitions:
         is_automatic = _allows_unclean(facts, partition)
         is_lost = {*(partition.isr or partition.replicas)} - usable <= lost_brokers
         if is_lost and not is_automatic and not usable.isdisjoint(partition.replicas):
-            indexes.setdefault(partition.topic, []).append(partition.index)
-    counts = Counter(partition.topic for partition in facts.partitions) if indexes else {}
+            indexes_by_topic.setdefault(partition.topic, []).append(partition.index)
+    partition_counts = (
+        Counter(partition.topic for partition in facts.partitions) if indexes_by_topic else {}
+    )
     whole_topics = [
-        topic for topic in sort_user_topics_first(indexes) if len(indexes[topic]) == counts[topic]
+        topic
+        for topic in sort_user_topics_first(indexes_by_topic)
+        if len(indexes_by_topic[topic]) == partition_counts[topic]
     ]
+    # Each selection is the options of one command. Topics whose partitions are all affected share a
+    # command.
     selections = [_repeat_option("--topic", whole_topics)] if whole_topics else []
-    for topic in sort_user_topics_first(indexes.keys() - {*whole_topics})[:NAMES_MAX]:
+    for topic in sort_user_topics_first(indexes_by_topic.keys() - {*whole_topics})[:NAMES_MAX]:
         selections.append(
-            ["--topic", topic, *_repeat_option("--partition", sorted(indexes[topic]))]
+            ["--topic", topic, *_repeat_option("--partition", sorted(indexes_by_topic[topic]))]
         )
     steps = [
         command_step("run {}", "leader", "elect", "--unclean", *selection, loses_records=True)

@@ -35,25 +35,30 @@ def reassignment_steps(text: str, *options: str | int) -> list[Step]:
 
 
 def shared_machines(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
-    machine = {broker_id: machine_of(place.host) for broker_id, place in facts.places.items()}
-    machines = len({*machine.values()})
-    if not 1 < machines < len(machine):
+    """Report partitions with several replicas on one machine, if there are several machines."""
+    machine_by_broker = {
+        broker_id: machine_of(place.host) for broker_id, place in facts.places.items()
+    }
+    machine_count = len({*machine_by_broker.values()})
+    if not 1 < machine_count < len(machine_by_broker):
         return
     crowded = [
         (partition, replicas)
         for partition, replicas in _final_placements(facts, pause)
-        if len({machine.get(replica, replica) for replica in replicas}) < len(replicas)
+        if len({machine_by_broker.get(replica, replica) for replica in replicas}) < len(replicas)
     ]
     if not crowded:
         return
     # A broker without a rack counts as a rack of its own.
-    racks = {(machine[i], place.rack or i) for i, place in facts.places.items()}
-    needed = min(len(replicas) for _, replicas in crowded)
+    racks = {(machine_by_broker[i], place.rack or i) for i, place in facts.places.items()}
+    machines_needed = min(len(replicas) for _, replicas in crowded)
     steps = []
-    if machines < needed:
-        text = f"{needed} replicas need {needed} machines: add one"
+    if machine_count < machines_needed:
+        text = f"{machines_needed} replicas need {machines_needed} machines: add one"
         steps.append(manual_step(Action.ADD_BROKER, text))
-    if len(racks) > machines or len({rack for _, rack in racks}) < min(needed, machines):
+    if len(racks) > machine_count or len({rack for _, rack in racks}) < min(
+        machines_needed, machine_count
+    ):
         text = "give the brokers of each machine a broker.rack of their own"
         steps.append(manual_step(Action.CHANGE_SETTINGS, text, node_ids=facts.places))
     names = named_partitions(partition for partition, _ in crowded)
