@@ -88,8 +88,8 @@ def _removable_pieces(vfs: Vfs, directory: str, *, is_routine: bool) -> Iterator
 
     This is a generator, so that successful work costs no further system call.
     """
-    kept = _piece_count(vfs, directory) // 2 if is_routine else 0
-    yield from reversed(range(kept, PIECES_MAX))
+    kept_count = _piece_count(vfs, directory) // 2 if is_routine else 0
+    yield from reversed(range(kept_count, PIECES_MAX))
 
 
 def _piece_count(vfs: Vfs, directory: str) -> int:
@@ -105,6 +105,7 @@ def _has_full_size(vfs: Vfs, path: str) -> bool:
 
 
 def _remove(vfs: Vfs, directory: str, number: int) -> bool:
+    """Remove one piece. Returns False if it does not exist."""
     path = _path(directory, number)
     if not vfs.exists(path):
         return False

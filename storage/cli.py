@@ -344,6 +344,7 @@ class _Progress:
         self._due = time.monotonic() + _PROGRESS_EVERY_SECONDS
 
     def log(self, folder: LogFolder) -> None:
+        """Note that the check of another log begins."""
         self._logs += 1
         self._current = folder.path
         self.read(0)
@@ -353,6 +354,7 @@ class _Progress:
         self.read(0)
 
     def read(self, count: int) -> None:
+        """Count `count` more bytes, and print the progress if that is due."""
         self._bytes += count
         now = time.monotonic()
         if now >= self._due:

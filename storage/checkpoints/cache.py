@@ -177,6 +177,7 @@ class Checkpoints:
         identity from the marks.
         """
         self._uncommitted: dict[bytes, bytes | None] = {}
+        # The changes that a running commit is writing. In both dictionaries, None deletes a key.
         self._committing: dict[bytes, bytes | None] = {}
         self._snapshot_keys: dict[bytes, set[bytes]] = {}
         """The keys of the snapshots in `_uncommitted` and `_committing`, by their prefix ("p" and
@@ -267,6 +268,7 @@ class Checkpoints:
             self._uncommitted.update(values)
 
     def clean_offset(self, key: LogKey) -> int | None:
+        """Return the offset below which the log is compacted, or None if it is unknown."""
         return self._read_int64(b"c" + key.encode())
 
     def note_clean_offset(self, key: LogKey, clean_offset: int) -> None:
@@ -280,6 +282,7 @@ class Checkpoints:
             self._set(b"m" + key.encode(), data)
 
     def is_unclean(self, key: LogKey) -> bool:
+        """Whether the log has not been opened since an unclean stop."""
         return self._read(b"u" + key.encode()) is not None
 
     def note_unclean(self, key: LogKey, is_unclean: bool) -> None:
@@ -335,7 +338,7 @@ class Checkpoints:
         for offset in offsets:
             self._set(_snapshot_key(key, offset), None)
 
-    # All
+    # Committing
 
     @property
     def has_changes(self) -> bool:

@@ -48,7 +48,8 @@ _log = logging.getLogger(__name__)
 
 MAP_SIZE_START = 1 << 20
 _MAP_SIZE_STEP_MAX = 64 << 20
-_FULL_DISK_FREE_BYTES_MAX = 64 << 10  # after a short write, only a rounding remainder is free
+# The disk counts as full below this; a short write leaves only a few bytes free.
+_FULL_DISK_FREE_BYTES_MAX = 64 << 10
 _CORRUPTION_ERRORS = (
     lmdb.InvalidError,
     lmdb.CorruptedError,
@@ -61,6 +62,7 @@ _CORRUPTION_ERRORS = (
 _KEY_PREFIX_BYTES = 37
 _DATA_FILE = "data.mdb"
 _INTEGRITY_RECORD_KEY = b"s"
+"""The key of the seal."""
 _INTEGRITY_RECORD_STRUCT = Struct(">QI")
 _LMDB_FORMAT = 1
 """The version of LMDB's own file format, in the library's releases 0.9."""
@@ -111,6 +113,7 @@ class LmdbStore:
             return {k: v for group in groups for k, v in group.items() if k.startswith(prefix)}
 
     def _update_memory_copy(self, entries: Iterable[tuple[bytes, bytes | None]]) -> None:
+        """Apply entries to the copy in memory. A value of None removes its key."""
         for key, value in entries:
             with self._lock:
                 group = self._entries_by_prefix.setdefault(key[:_KEY_PREFIX_BYTES], {})
@@ -299,6 +302,7 @@ def refuse_newer_lmdb(path: str) -> None:
 
 
 def _open_environment(path: str, map_size: int) -> tuple[Any, int]:
+    """Open the environment and verify its seal. Returns it with the checksum of its entries."""
     file = os.path.join(path, _DATA_FILE)
     if os.path.exists(file):
         # A map smaller than the file's contents cannot be opened for writing.
@@ -333,8 +337,8 @@ def _verify(environment: Any) -> int:
             raise lmdb.CorruptedError("entries are missing")
         seal = transaction.get(_INTEGRITY_RECORD_KEY, b"")
         if len(seal) == _INTEGRITY_RECORD_STRUCT.size:
-            transaction_id, sealed = _INTEGRITY_RECORD_STRUCT.unpack(seal)
-            if transaction_id == transaction.id() and sealed != checksum:
+            transaction_id, sealed_checksum = _INTEGRITY_RECORD_STRUCT.unpack(seal)
+            if transaction_id == transaction.id() and sealed_checksum != checksum:
                 raise lmdb.CorruptedError("its checksum is wrong")
     return checksum
 

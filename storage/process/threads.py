@@ -40,6 +40,7 @@ CONCURRENT_DECOMPRESSIONS_MAX: Final = 4
 _DEFAULT_DECOMPRESSED_BYTES_MAX: Final = 17 * MIB
 """A size that covers a decompressed batch of a topic with the default `max.message.bytes`."""
 _BYTES_PER_STEP: Final = 256
+"""Decompressing this many bytes counts as one step of a `Pace`."""
 
 reader_pool: Final = ThreadPoolExecutor(4, "look-up")  # the threads start with the first work
 codec_pool: Final = ThreadPoolExecutor(2, "codec")

@@ -66,6 +66,6 @@ def note_batch(
     )
     if first_offset is None or marker.control_type is not ControlRecordType.ABORT:
         return None
-    oldest = producers.first_open_offset()
-    last_stable_offset = marker_offset + 1 if oldest is None else oldest
+    oldest_open_offset = producers.first_open_offset()
+    last_stable_offset = marker_offset + 1 if oldest_open_offset is None else oldest_open_offset
     return AbortedTransaction(header.producer_id, first_offset, marker_offset, last_stable_offset)

@@ -35,6 +35,7 @@ class UnreplayedRange:
 
 
 def marker_at(batches: BatchWalker, position: int, header: BatchHeader) -> Marker | None:
+    """Return the marker in the control batch at `position`, or None if it has no valid one."""
     try:
         return read_marker(batches.read(position, header.size), 0, header)
     except DecodeError as error:  # the batch was written like this, so it is no disk damage
@@ -67,6 +68,7 @@ class Replayer:
         return note_batch(self.producers, header, marker, seen_ms)
 
     def note_damage(self, damage: Damage) -> None:
+        """Record a skipped range, with the oldest open transaction whose marker may be in it."""
         open_offset = self.producers.first_open_offset() if damage.may_hold_marker else None
         self.unreplayed.append(UnreplayedRange(damage.base_offset, damage.end_offset, open_offset))
 

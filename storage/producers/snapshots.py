@@ -28,7 +28,10 @@ _KEPT_ABOVE_RECOVERY_POINT = 4
 
 
 class ProducerSnapshots:
-    """The snapshots of one log, in the checkpoints."""
+    """The snapshots of one log.
+
+    They are stored in the checkpoints, the broker's database of facts about its logs.
+    """
 
     __slots__ = ("_checkpoints", "_key", "bytes_since_snapshot")
 

@@ -53,21 +53,21 @@ def run_from_page_cache(look_up: Callable[[], T]) -> T:
     Raises NotCached at the first read that would wait, so `look_up` must tolerate being aborted at
     any read.
     """
-    before, thread_state.may_wait = thread_state.may_wait, False
+    could_wait, thread_state.may_wait = thread_state.may_wait, False
     try:
         return look_up()
     finally:
-        thread_state.may_wait = before
+        thread_state.may_wait = could_wait
 
 
 @contextlib.contextmanager
 def allow_disk_reads() -> Iterator[None]:
     """Suspend `run_from_page_cache` for work that must not end halfway."""
-    before, thread_state.may_wait = thread_state.may_wait, True
+    could_wait, thread_state.may_wait = thread_state.may_wait, True
     try:
         yield
     finally:
-        thread_state.may_wait = before
+        thread_state.may_wait = could_wait
 
 
 def read_if_cached(descriptor: int, position: int, size: int) -> bytes | None:

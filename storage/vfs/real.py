@@ -40,6 +40,7 @@ class OsFile:
         self._descriptor = operating_system.open_file(
             path, _OPEN_FLAGS_BY_MODE[mode] | os.O_CLOEXEC, 0o600
         )
+        # On XFS, `_written_paths` is the shared set of files that may have preallocated space.
         self._end, self._written_paths = 0, None
         if mode is not OpenMode.READ:
             stats = os.fstat(self._descriptor)
@@ -57,6 +58,7 @@ class OsFile:
         return self._descriptor
 
     def pread(self, size: int, position: int) -> bytes:
+        # Inside `run_from_page_cache`, a read must not wait for the disk.
         if not thread_state.may_wait:
             cached = read_if_cached(self._descriptor, position, size)
             if cached is None:
@@ -67,10 +69,12 @@ class OsFile:
             if len(data) == size or not data:
                 return data
             parts = [data]
-            read = len(data)
-            while read < size and (data := _pread(self._descriptor, size - read, position + read)):
+            read_bytes = len(data)
+            while read_bytes < size and (
+                data := _pread(self._descriptor, size - read_bytes, position + read_bytes)
+            ):
                 parts.append(data)
-                read += len(data)
+                read_bytes += len(data)
         except OSError as error:
             self._add_path_to_error(error)
             raise
@@ -117,7 +121,8 @@ class OsFile:
 
     def _add_path_to_error(self, error: OSError) -> None:
         """Add the path to the error of a call on the descriptor, so that reports name the file."""
-        # `is_resource_shortage` retries ENOMEM with a path, which a failed sync must not be.
+        # Leave ENOMEM without a path. `is_resource_shortage` would otherwise allow a retry, and a
+        # failed sync must never be retried.
         if error.errno not in (None, errno.ENOMEM):
             error.filename = self.path
 
@@ -205,10 +210,10 @@ class OsVfs:
 
     def free_bytes(self, path: str) -> int:
         stats = os.statvfs(path)
-        written = written_paths(path, os.stat(path).st_dev)
-        if not written:
+        xfs_paths = written_paths(path, os.stat(path).st_dev)
+        if not xfs_paths:
             return max(0, stats.f_bavail * stats.f_frsize - delayed_allocation_bytes(path))
-        reserved_bytes = preallocated_bytes(written)
+        reserved_bytes = preallocated_bytes(xfs_paths)
         # XFS may have reserved or released space between the two calls. Use the lower value, so
         # that no space is counted both as free and as reserved.
         return min(stats.f_bavail, os.statvfs(path).f_bavail) * stats.f_frsize + reserved_bytes

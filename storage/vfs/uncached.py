@@ -55,25 +55,28 @@ def read_file_uncached(vfs: Vfs, path: str) -> bytes:
 
 
 def _read_pages(descriptor: int, size: int, position: int) -> memoryview:
+    """Read directly from an aligned position. After a read error, continue page by page."""
     # A mapping is aligned, as a direct read requires.
     memory = mmap.mmap(-1, size + -size % DIRECT_BYTES or DIRECT_BYTES, mmap.MAP_PRIVATE)
     prefer_huge_pages(memory)
     pages = memoryview(memory)
-    filled = unreadable = 0
+    filled_bytes = unreadable_pages = 0
     step = len(pages)
-    while filled < size and not filled % DIRECT_BYTES:
+    while filled_bytes < size and not filled_bytes % DIRECT_BYTES:
         try:
-            count = os.preadv(descriptor, [pages[filled : filled + step]], position + filled)
+            count = os.preadv(
+                descriptor, [pages[filled_bytes : filled_bytes + step]], position + filled_bytes
+            )
         except OSError as error:
-            if error.errno != errno.EIO or unreadable == UNREADABLE_PAGES_MAX:
+            if error.errno != errno.EIO or unreadable_pages == UNREADABLE_PAGES_MAX:
                 raise
             if step > DIRECT_BYTES:
                 step = DIRECT_BYTES
                 continue
-            unreadable += 1
+            unreadable_pages += 1
             count = step
-            pages[filled : filled + step] = bytes(step)
+            pages[filled_bytes : filled_bytes + step] = bytes(step)
         if not count:
             break
-        filled += count
-    return pages[: min(filled, size)]
+        filled_bytes += count
+    return pages[: min(filled_bytes, size)]

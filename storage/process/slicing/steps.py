@@ -30,12 +30,12 @@ async def for_each(items: Iterable[T], work: Callable[[T], object]) -> None:
     The items are copied at the call, so `work` must expect an item to be out of date.
     """
     now = precise_timer(asyncio.get_running_loop())
-    ends = now() + TURN_MS / 1000
+    slice_end = now() + TURN_MS / 1000
     for number, item in enumerate([*items], 1):
         work(item)
-        if number % ITEMS_PER_TURN == 0 or now() >= ends:
+        if number % ITEMS_PER_TURN == 0 or now() >= slice_end:
             await asyncio.sleep(0)
-            ends = now() + TURN_MS / 1000
+            slice_end = now() + TURN_MS / 1000
 
 
 def run_all_steps(steps: Steps[T]) -> T:

@@ -21,9 +21,9 @@ TURN_MS: Final = 2
 RESUMED_SLICE_MS_MIN: Final = 0.25
 """The shortest slice for work that has paused.
 
-Its slice is as long as the time that all other tasks took in the last turn, but at least this long
-and at most TURN_MS. The slice is kept short on a quiet loop because a small request needs about ten
-turns on three brokers, and each of those turns is delayed by one slice.
+The slice of such work is as long as the time that all other tasks took in the last turn, but at
+least this long and at most TURN_MS. The slice is kept short on a quiet loop because a small request
+needs about ten turns on three brokers, and each of those turns is delayed by one slice.
 """
 RESUMED_PER_TURN_MAX: Final = 4
 """How many short computations, and how many long ones, are resumed in one turn."""
@@ -97,6 +97,7 @@ class TurnScheduler:
         return future
 
     def _resume(self) -> None:
+        """Grant this turn's slice to the waiting work, and repeat in each turn while any waits."""
         queues = [queue for queue in (self._short_work, self._long_work) if queue]
         if not queues:
             self._is_scheduled = False

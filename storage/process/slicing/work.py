@@ -190,6 +190,7 @@ class Work(Generic[T]):
         return self._outcome is not None
 
     def result(self) -> T:
+        """Return the result of the ended function, or raise its exception. Call this only once."""
         (value, error), self._outcome = cast(Any, self._outcome), None
         try:
             if error is not None:
@@ -212,6 +213,10 @@ class Work(Generic[T]):
         return self.result()
 
     def _enter(self, switch: Callable[[Any], Any], argument: Any) -> None:
+        """Switch to the work's greenlet, until the function pauses or ends.
+
+        `worker.awaited` is then what the paused function waits for.
+        """
         worker = cast(Any, self._greenlet)
         outer, _thread_state.work = _thread_state.work, self
         worker.parent = worker.getcurrent()
@@ -286,6 +291,9 @@ class _Yielded:
 
 
 def _drive_coroutine(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine inside the current `Work`, and turn each of its awaits into a wait of that
+    work.
+    """
     work = cast(Work[T], _thread_state.work)
     try:
         yielded = coroutine.send(None)
