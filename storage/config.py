@@ -81,6 +81,7 @@ class LogConfig:
     is.
     """
     is_copy_disabled: bool = False
+    """Whether a tiered topic has stopped copying to the archive (`remote.log.copy.disable`)."""
     local_retention_ms: int | None = 7 * _DAY_MS
     local_retention_bytes: int | None = None
     schema_rules: tuple[SchemaRule, ...] = ()
@@ -147,6 +148,7 @@ class LogConfig:
             return None if value < 0 else value
 
         def local_limit(name: str, total: int | None) -> int | None:
+            # As in Kafka, -2 means that the local limit equals the total limit.
             return total if number(name, -2) == -2 else limit(name, None)
 
         def flag(name: str, otherwise: bool = False) -> bool:

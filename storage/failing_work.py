@@ -107,19 +107,20 @@ class FailingWork:
         The report ends when `is_wanted` returns False, or when the log is out of use.
         """
         failures = self._failures[task]
-        before = failures.pop(log, None)
-        if before is not None and before.expires_ms < now_ms:
-            before = None
+        previous = failures.pop(log, None)
+        if previous is not None and previous.expires_ms < now_ms:
+            previous = None
         if len(failures) < LOGS_MAX:
             failures[log] = _Failures(
-                count=before.count + 1 if before else 1,
-                first_ms=before.first_ms if before else now_ms,
+                count=previous.count + 1 if previous else 1,
+                first_ms=previous.first_ms if previous else now_ms,
                 expires_ms=now_ms + retry_ms + FORGET_AFTER_MS,
                 error=str(error)[:_ERROR_CHARACTERS_MAX],
                 is_wanted=is_wanted,
             )
 
     def note_success(self, task: Task, log: _Log) -> None:
+        """Forget the failures of this kind of work on the log."""
         self._failures[task].pop(log, None)
 
     def problems(self, now_ms: int) -> Iterator[Problem]:
@@ -130,16 +131,16 @@ class FailingWork:
                 for log, failures in self._failures[task].items()
                 if log.health.usable and now_ms <= failures.expires_ms and failures.is_wanted()
             }
-            lasting = {
+            errors = {
                 f"{log.topic}-{log.partition}": failures.error
                 for log, failures in current.items()
                 if failures.count >= FAILURES_BEFORE_REPORT
                 and now_ms - failures.first_ms >= REPORT_AFTER_MS
             }
-            if lasting:
+            if errors:
                 yield Problem.with_steps(
                     ProblemKind.BACKGROUND_WORK_FAILS,
-                    f"{task.value} keeps failing for {named('partition', sorted(lasting))}: "
-                    f"{lasting[min(lasting)]}",
+                    f"{task.value} keeps failing for {named('partition', sorted(errors))}: "
+                    f"{errors[min(errors)]}",
                     *_OPERATOR_STEPS[task],
                 )

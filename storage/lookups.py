@@ -36,7 +36,7 @@ from storage.vfs import NotCached, run_from_page_cache
 T = TypeVar("T")
 
 LOADS_MAX: Final = 32
-"""After this many loads, a look-up runs with blocking reads.
+"""After a look-up has waited this many times for missing data, it runs with blocking reads.
 
 So it finishes even if the page cache evicts the loaded bytes each time.
 """
@@ -48,6 +48,7 @@ That happens if the log changes faster than the computations finish.
 
 
 Waiters: TypeAlias = dict[Callable[[], object], None]
+"""An ordered set of callbacks that wait for a download or a repair."""
 
 
 class NotDownloaded(ProtocolError):
@@ -104,12 +105,12 @@ async def run_lookup(look_up: Callable[[], T], wait_ms_max: int | None = None) -
     shortens each wait for the archive or a repair.
     """
     outcomes: dict[Hashable, Any] = {}
-    loads = 0
-    while loads < LOADS_MAX and len(outcomes) < COMPUTATIONS_MAX:
+    load_count = 0
+    while load_count < LOADS_MAX and len(outcomes) < COMPUTATIONS_MAX:
         try:
             return _attempt(look_up, outcomes)
         except NotCached as missing:
-            loads += 1
+            load_count += 1
             try:
                 await asyncio.wrap_future(
                     reader_pool.submit(missing.file.pread, missing.size, missing.position)
@@ -117,7 +118,7 @@ async def run_lookup(look_up: Callable[[], T], wait_ms_max: int | None = None) -
             except OSError:
                 break  # the blocking call below meets the same error, and handles it
         except NotDownloaded as missing:
-            loads += 1
+            load_count += 1
             if wait_ms_max is not None:
                 missing.wait_ms = min(missing.wait_ms, wait_ms_max)
             if not (missing.wait_ms and await missing.wait()):
@@ -177,6 +178,10 @@ def compute_for_lookup(key: Hashable, compute: Callable[[Pace], T]) -> T:
 
 @no_pauses
 def _attempt(look_up: Callable[[], T], outcomes: dict[Hashable, Any]) -> T:
+    """Run the look-up once, from the page cache only.
+
+    `no_pauses` keeps other tasks from running.
+    """
     _current_lookup.outcomes = outcomes
     try:
         return run_from_page_cache(look_up)

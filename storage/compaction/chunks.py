@@ -43,7 +43,8 @@ CHUNK_BYTES = 256 << 10
 """The size of a chunk. Only a chunk's last batch or block may extend beyond this size."""
 # A larger batch is not read at once, since its length field may be wrong.
 _UNCHECKED_BYTES_MAX: Final = 16 << 20
-# 5 MB of memory, for 8 GiB of segments. Segments beyond that are verified again in each reading.
+# The most boundaries that are cached: 5 MB of memory, for 8 GiB of segments. Further segments are
+# verified again in each reading.
 _BOUNDARIES_MAX: Final = 32_768
 # base offset, length, leader epoch, magic, CRC, last offset delta
 _HEADER_FIELDS: Final = Struct(">qiibI2xi")
@@ -129,6 +130,9 @@ class ChunkReader:
         return boundaries
 
     def _block_boundaries(self) -> list[_Boundary] | None:
+        """Return the ends of the chunks from the source's block checksums, or None if it
+        has none.
+        """
         source, path = self.source, self._path(names.CHECKSUMS_SUFFIX)
         if not source.has_blocks or source.digest is None:
             return None
@@ -143,6 +147,10 @@ class ChunkReader:
         return boundaries
 
     def _is_expected_digest(self, digest: int) -> bool:
+        """Whether `digest` is the source's expected checksum.
+
+        If none is known, it becomes that checksum.
+        """
         if self._digests[self.source] is None:
             self._digests[self.source] = digest
         return self._digests[self.source] == digest
@@ -154,9 +162,11 @@ class ChunkReader:
         """
         source, epochs = self.source, self._job.epochs
         unpack, pack_digest = _HEADER_FIELDS.unpack_from, DIGEST_FIELDS.pack
-        saved = read_entries(self._vfs, self._path(names.OFFSETS_SUFFIX), batches, 0)
+        # An earlier compaction saved the base offsets of the batches next to gaps, because no CRC
+        # covers a base offset. Each such batch must still have its saved offset.
+        saved_entries = read_entries(self._vfs, self._path(names.OFFSETS_SUFFIX), batches, 0)
         no_entry = source.size, 0, 0
-        saved_position, saved_offset, _ = next(saved, no_entry)
+        saved_position, saved_offset, _ = next(saved_entries, no_entry)
         boundaries: list[_Boundary] = []
         position = file_crc = digest = 0
         offset = source.base_offset
@@ -184,7 +194,7 @@ class ChunkReader:
                 if start >= saved_start:
                     if start > saved_start or base_offset != source.base_offset + saved_offset:
                         return []
-                    saved_position, saved_offset, _ = next(saved, no_entry)
+                    saved_position, saved_offset, _ = next(saved_entries, no_entry)
                     saved_start = saved_position - position
                 digest += crc32c(pack_digest(base_offset, size, leader_epoch, crc))
                 start, offset = end, base_offset + delta + 1
@@ -213,6 +223,10 @@ class ChunkReader:
                     data, offset = bytearray(), header.next_offset
 
     def _walk(self, batches: BatchWalker) -> Iterator[tuple[Buffer, BatchHeader]]:
+        """Yield each verified batch with its header.
+
+        Raises DigestMismatch at the end if the checksum of the whole segment is wrong.
+        """
         path = self._path(names.LOG_SUFFIX)
         saved = SavedOffsets(self._vfs, self._path(names.OFFSETS_SUFFIX), batches)
         sums = RunningChecksums.empty(self.source.base_offset, has_blocks=self.source.has_blocks)
@@ -231,10 +245,10 @@ class ChunkReader:
 
 def _read_unchecked(batches: BatchWalker, position: int) -> bytes:
     """Read a chunk's worth of unchecked bytes, or the batch at `position` if that is larger."""
-    left = batches.size - position
-    data = read_pages(batches.file, min(CHUNK_BYTES, left), position)
+    bytes_left = batches.size - position
+    data = read_pages(batches.file, min(CHUNK_BYTES, bytes_left), position)
     if len(data) >= HEADER_SIZE:
         size = _HEADER_FIELDS.unpack_from(data)[1] + LENGTH_OVERHEAD
-        if len(data) < size <= min(left, _UNCHECKED_BYTES_MAX):
+        if len(data) < size <= min(bytes_left, _UNCHECKED_BYTES_MAX):
             return read_pages(batches.file, size, position)
     return data

@@ -75,6 +75,7 @@ def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
     reader = ChunkReader(vfs, job)
     try:
         known_keys = _find_latest_offsets(vfs, job, reader)
+        # Not even the keys of one batch fit, so the pass ends without progress.
         if known_keys.end_offset <= job.dirty_offset < job.end_offset:
             yield Finished(job.dirty_offset, 0, 0, 0, 0)
             return
@@ -110,9 +111,9 @@ def group_sources(job: CompactionJob, end_offset: int) -> list[list[SourceSegmen
     for source in job.sources:
         if source.base_offset >= end_offset:
             break
-        entries = source.size // max(1, job.index_interval_bytes) + 1
+        index_entries = source.size // max(1, job.index_interval_bytes) + 1
         size += source.size
-        index_size += entries * OFFSET_ENTRY_SIZE
+        index_size += index_entries * OFFSET_ENTRY_SIZE
         if (
             not grouped
             or size > job.segment_bytes
@@ -120,7 +121,7 @@ def group_sources(job: CompactionJob, end_offset: int) -> list[list[SourceSegmen
             or source.next_offset - grouped[-1][0].base_offset > RELATIVE_OFFSET_MAX
         ):
             grouped.append([])
-            size, index_size = source.size, entries * OFFSET_ENTRY_SIZE
+            size, index_size = source.size, index_entries * OFFSET_ENTRY_SIZE
         grouped[-1].append(source)
     return grouped
 
@@ -139,11 +140,11 @@ def _find_latest_offsets(vfs: Vfs, job: CompactionJob, reader: ChunkReader) -> _
 
     If neither the memory nor the disk has room for all keys, the pass covers only the first ones.
     """
-    known = _collect_keys(job, reader, KeyMap(job.keys_max), job.dirty_offset)
-    keys_end = known.end_offset
+    collected = _collect_keys(job, reader, KeyMap(job.keys_max), job.dirty_offset)
+    keys_end = collected.end_offset
     if keys_end >= min(job.end_offset, job.sources[-1].next_offset) or not job.sort_bytes_max:
-        return known
-    del known  # free the first dictionary: the memory limit allows only one
+        return collected
+    del collected  # free the first dictionary: the memory limit allows only one
     return _sort_keys(vfs, job, reader, keys_end) or _collect_keys(
         job, reader, KeyMap(job.keys_max), job.dirty_offset
     )
@@ -159,10 +160,10 @@ def _sort_keys(
     """
     try:
         keys = SortedKeys(_open_unlinked_file(vfs, job), job.keys_max, job.sort_bytes_max)
-        known = _collect_keys(job, reader, keys, job.sources[0].base_offset)
-        if known.end_offset > keys_end:
+        collected = _collect_keys(job, reader, keys, job.sources[0].base_offset)
+        if collected.end_offset > keys_end:
             keys.finish()
-            return known
+            return collected
     except OSError as error:
         if error.errno not in DISK_FULL:
             raise
@@ -172,7 +173,9 @@ def _sort_keys(
 def _collect_keys(
     job: CompactionJob, reader: ChunkReader, keys: LatestOffsets, first_offset: int
 ) -> _CollectedKeys:
-    """Fill `keys`. If `keys` becomes full, it may also contain some keys of the next batch."""
+    """Add the keys of the records from `first_offset` on to `keys`. If `keys` becomes full, it may
+    also contain some keys of the next batch.
+    """
     transactions = TransactionFilter(job.aborted, first_offset)
     scan = KeyScan(transactions, _marker_type_of, first_offset, job.end_offset)
     sources = (
@@ -255,6 +258,7 @@ class _FilterPhase:
             yield from self._runs.apply(chunk, may_be_unreadable=may_be_unreadable)
 
     def _find_latest_record_marks(self, chunk: Chunk) -> None:
+        """Give the run filter the marks of the chunk's records that are the latest of their key."""
         keys = self._known.keys
         if chunk.base_offset < self._known.first_offset:
             assert isinstance(keys, KeyMap)  # SortedKeys always covers the log from its start
@@ -281,10 +285,10 @@ def _clean_group(
     """
     base_offset, next_offset = group[0].base_offset, group[-1].next_offset
     swap.discard(vfs, _path(job, base_offset))
-    out = _SegmentWriter(vfs, job, base_offset, aborted)
+    writer = _SegmentWriter(vfs, job, base_offset, aborted)
     for run in reading.retained_runs(group):
-        out.write(run)
-    segment, batches = out.finish(), reading.batches
+        writer.write(run)
+    segment, batches = writer.finish(), reading.batches
     segment.seal()
     segment.flush()
     _ensure_synced(vfs, segment.file_path(names.TRANSACTION_INDEX_SUFFIX))
@@ -325,6 +329,7 @@ class _SegmentWriter:
             self._write_pending()
 
     def finish(self) -> Segment:
+        """Write the buffered batches, and return the segment, which is not yet sealed or synced."""
         self._write_pending()
         self._offsets.finish()
         return self._segment
@@ -356,5 +361,6 @@ def _open_unlinked_file(vfs: Vfs, job: CompactionJob) -> VfsFile:
 
 
 def _ensure_synced(vfs: Vfs, path: str) -> None:
+    """Create and sync an empty file at `path`, unless the file exists."""
     if not vfs.exists(path):
         vfs.open(path, OpenMode.CREATE).fsync()

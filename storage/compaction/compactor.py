@@ -75,7 +75,9 @@ _RETRY_MS_MIN = 1_000  # a failure may be transient; the pause doubles each time
 _RETRY_MS_MAX = 3_600_000
 _LOG_CHANGED_MESSAGE = "the log was changed or found damaged meanwhile"
 _LOOKUP_OFFSETS_MIN = 10_000
+"""The aborted transactions are looked up in steps of at least this many offsets."""
 _LOOKUPS_MAX = 256
+"""For a long log, the steps grow so that there are only about this many."""
 _VALIDITY_CHECK_SECONDS = 0.5
 _INTERNAL_MEMORY_DIVISOR = 4  # internal topics have a quarter of the memory for keys
 
@@ -147,14 +149,17 @@ class Compactor:
         while True:
             await asyncio.sleep(self.idle_ms() / 1000)
             async with self._workers[is_internal]:
+                # While the process is short of memory, only internal topics are compacted.
                 while (is_internal or not budget.is_short) and await self._compact_one(is_internal):
                     pass
 
     def idle_ms(self) -> int:
         """Return the time until the next check of the logs, which is shorter if a retry is due."""
         now_ms = self._clock.now_ms()
-        due = [pause.end_ms - now_ms for pause in self._paused.values() if pause.end_ms > now_ms]
-        return min([self._backoff_ms, *due])
+        retry_delays_ms = [
+            pause.end_ms - now_ms for pause in self._paused.values() if pause.end_ms > now_ms
+        ]
+        return min([self._backoff_ms, *retry_delays_ms])
 
     async def compact_one(self, among: Container[Log] | None = None) -> bool:
         """Run a pass over the log that needs it most. Returns whether any log needed one."""
@@ -186,6 +191,7 @@ class Compactor:
             return True
 
     async def _choose_log(self, logs: Sequence[Log]) -> Log | None:
+        """Return the log that needs a pass most, or None if none is due."""
         unprepared: list[Log] = []
         urgencies: dict[Log, tuple[bool, float]] = {}
 
@@ -201,6 +207,7 @@ class Compactor:
             else:
                 rate(log)
 
+        # `for_each` lets other tasks run between the logs.
         await for_each(logs, consider)
         for log in unprepared:
             await self._prepare(log)
@@ -208,7 +215,9 @@ class Compactor:
         return max(urgencies, key=urgencies.__getitem__, default=None)
 
     async def _prepare(self, log: Log) -> None:
-        """Seal the active segment and read first timestamps, as far as the plan needs that."""
+        """Seal the active segment and load the segments' first timestamps, if the plan
+        needs that.
+        """
         try:
             if self._must_seal(log):
                 log.seal(log.active_segment)
@@ -225,6 +234,7 @@ class Compactor:
             self._report_failure(log, error)
 
     def _is_ready(self, log: Log) -> bool:
+        """Whether a pass may start: the log is undamaged, not being rewritten, and not paused."""
         now_ms = self._clock.now_ms()
         return (
             _may_compact(log)
@@ -238,7 +248,7 @@ class Compactor:
     def _has_nothing_to_compact(self, log: Log) -> bool:
         """Whether the log has nothing to compact.
 
-        As a side effect, the request for the limits reports this log's state to the other replicas.
+        As a side effect, the call of `limits` reports this log's state to the other replicas.
         """
         pending = log.deletions.pending
         if pending.end_offset or pending.expired_offset:
@@ -298,6 +308,10 @@ class Compactor:
         )
 
     async def _compact(self, log: Log, plan: CompactionPlan) -> None:
+        """Run one pass and apply its results.
+
+        A failure is logged, and pauses the log's compaction.
+        """
         segments, truncations = log.segments[: len(plan.sources)], log.truncations
         start_time = time.monotonic()
 
@@ -381,6 +395,7 @@ class Compactor:
     async def _apply_outcomes(
         self, log: Log, job: CompactionJob, segments: list[Segment], is_valid: Callable[[], bool]
     ) -> Finished | Damaged:
+        """Run the job, swap in each cleaned segment as it arrives, and return the final outcome."""
         bases = [segment.base_offset for segment in segments]
         run_job = self._run_job or self._workers[_is_internal(log)].run
         async with aclosing(run_job(job)) as outcomes:
@@ -441,6 +456,7 @@ class Compactor:
         )
 
     def _report_failure(self, log: Log, error: Exception) -> None:
+        """Add the failure to the directory's record of failing background work."""
         now_ms = self._clock.now_ms()
         log.directory.failing_work.note_failure(
             Task.COMPACTION,

@@ -23,6 +23,10 @@ Two rules are Ottla's own:
   kept unchanged, and its keys cause no removal of older records. Its CRC is valid, so no repair
   would help. All later tombstones stay too: consumers may be able to read a part of the batch, and
   without the tombstones they would see deleted keys again.
+
+A `RecordSpan` describes one record of a batch. Its items are: 0 its first byte, 1 its end, 2 its
+offset delta, 3 its timestamp delta, 4 its key, and 5 whether it has a value (false for a
+tombstone).
 """
 
 from __future__ import annotations
@@ -115,6 +119,7 @@ class TransactionFilter:
         return False
 
     def _begin_aborted_up_to(self, offset: int) -> None:
+        """Open the aborted transactions that begin at or below `offset`."""
         upcoming = self._upcoming_aborted
         while upcoming and upcoming[-1].first_offset <= offset:
             self._aborted[upcoming.pop().producer_id] = False
@@ -167,6 +172,7 @@ class BatchFilter:
         self._delete_retention_ms = delete_retention_ms
         self.records_before = 0
         self.records_after = 0
+        # The tombstones and markers that this pass keeps, but that a later pass may remove.
         self.pending = PendingDeletions()
         self.removed_offset = 0
         """The offset after the last batch that has lost an expired tombstone or marker."""
@@ -184,17 +190,19 @@ class BatchFilter:
         """
         self.records_before += header.record_count
         keeps_header = must_stay and (header.is_control or header.producer_id < 0)
-        kept = self._apply(batch, header, latest, keeps_header or self._is_last_of_producer(header))
-        if kept is None and must_stay:
+        kept_batch = self._apply(
+            batch, header, latest, keeps_header or self._is_last_of_producer(header)
+        )
+        if kept_batch is None and must_stay:
             # The empty batch gets no producer id. With one, it could open a transaction whose
             # marker the other replicas remove.
             offsets = header.base_offset, header.last_offset
             return empty_batch(*offsets, header.leader_epoch, max_timestamp=header.max_timestamp)
-        if kept is batch:
+        if kept_batch is batch:
             self.records_after += header.record_count
-        if kept is not None and header.is_transactional and not header.is_control:
+        if kept_batch is not None and header.is_transactional and not header.is_control:
             self.producers_with_kept_batches.add(header.producer_id)
-        return kept
+        return kept_batch
 
     def _apply(
         self, batch: bytes, header: BatchHeader, latest: Container[int], must_stay: bool
@@ -211,20 +219,27 @@ class BatchFilter:
         if header.record_count and (not spans or header.base_offset in self._unreadable):
             self.unreadable_offset = header.base_offset
             return batch
-        base_offset, unknown_delta = header.base_offset, self._keys_end - header.base_offset
-        kept = [
-            span for span in spans if base_offset + span[2] in latest or span[2] >= unknown_delta
+        base_offset, keys_end_delta = header.base_offset, self._keys_end - header.base_offset
+        kept_spans = [
+            span for span in spans if base_offset + span[2] in latest or span[2] >= keys_end_delta
         ]
-        if self.unreadable_offset is None and not all(span[5] for span in kept):
+        if self.unreadable_offset is None and not all(span[5] for span in kept_spans):
             if self._removes_deletions(header):
-                kept = [span for span in kept if span[5]]
+                kept_spans = [span for span in kept_spans if span[5]]
             elif header.delete_horizon_ms is None:
-                return self._rebuild_batch(header, data, kept, self._new_horizon_ms())
-        if not kept:
+                return self._rebuild_batch(header, data, kept_spans, self._new_horizon_ms())
+        if not kept_spans:
             return self._remove_all_records(batch, header, must_stay)
-        return batch if len(kept) == len(spans) else self._rebuild_batch(header, data, kept, None)
+        return (
+            batch
+            if len(kept_spans) == len(spans)
+            else self._rebuild_batch(header, data, kept_spans, None)
+        )
 
     def _apply_to_marker(self, batch: bytes, header: BatchHeader, must_stay: bool) -> Buffer | None:
+        """Return what stays of a control batch: the batch, a copy with a delete horizon,
+        or None.
+        """
         control_type = control_type_of(batch, header)
         if control_type not in (ControlRecordType.ABORT, ControlRecordType.COMMIT):
             return batch
@@ -259,6 +274,9 @@ class BatchFilter:
         return False
 
     def _replicas_allow_removal(self, header: BatchHeader, horizon_ms: int) -> bool:
+        """Whether the other replicas no longer need the batch's deletions, or were waited for too
+        long.
+        """
         limits = self._limits
         return header.next_offset <= limits.removable_below_offset or (
             header.next_offset <= limits.removable_if_overdue_offset
@@ -266,13 +284,16 @@ class BatchFilter:
         )
 
     def _note_pending(self, header: BatchHeader, horizon_ms: int) -> None:
-        before = self.pending
+        """Add the batch to `pending`: its tombstones or its marker wait for a later pass."""
+        old_pending = self.pending
         if header.next_offset <= self._keys_end:
             self.pending = PendingDeletions(
                 header.next_offset,
-                header.next_offset if horizon_ms <= self._timestamp_ms else before.expired_offset,
-                min(before.first_horizon_ms, horizon_ms),
-                max(before.last_horizon_ms, horizon_ms),
+                header.next_offset
+                if horizon_ms <= self._timestamp_ms
+                else old_pending.expired_offset,
+                min(old_pending.first_horizon_ms, horizon_ms),
+                max(old_pending.last_horizon_ms, horizon_ms),
             )
 
     def _is_last_of_producer(self, header: BatchHeader) -> bool:
@@ -292,6 +313,7 @@ class BatchFilter:
     def _remove_all_records(
         self, batch: bytes, header: BatchHeader, must_stay: bool
     ) -> Buffer | None:
+        """Return None, or the batch without its records if `must_stay` is set."""
         if not must_stay:
             return None
         if not header.record_count:
@@ -354,8 +376,10 @@ def decompress_records(packed: Buffer, attributes: int) -> bytes:
     codec = _CODECS.get(attributes & COMPRESSION_MASK)
     if codec is None:
         raise DecodeError(f"compression type {attributes & COMPRESSION_MASK} does not exist")
-    expected = min(len(packed) * _EXPECTED_COMPRESSION_RATIO, _EXPECTED_BYTES_MAX)
-    return bytes(decompress_to_view(packed, codec, DECOMPRESSED_BYTES_MAX, expected_bytes=expected))
+    expected_bytes = min(len(packed) * _EXPECTED_COMPRESSION_RATIO, _EXPECTED_BYTES_MAX)
+    return bytes(
+        decompress_to_view(packed, codec, DECOMPRESSED_BYTES_MAX, expected_bytes=expected_bytes)
+    )
 
 
 def read_record_spans(batch: Buffer, header: BatchHeader) -> tuple[bytes, list[RecordSpan]]:

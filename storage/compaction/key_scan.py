@@ -107,7 +107,7 @@ class KeyScan:
                         continue
                     at, stop = 0, len(data)
                     decompressed_bytes += stop
-            left, previous_delta = count, -1
+            records_left, previous_delta = count, -1
             try:
                 while at < stop:
                     byte = data[at]  # the record's length
@@ -161,26 +161,32 @@ class KeyScan:
                     keys.append(data[at:key_end])
                     marks.append(mark)
                     at, previous_delta = record_end, delta
-                    left -= 1
+                    records_left -= 1
                 else:
-                    is_whole = at == stop and not left and previous_delta <= last_delta
+                    is_whole = at == stop and not records_left and previous_delta <= last_delta
                     if is_whole and base_offset >= first_offset:
                         continue
             except (IndexError, DecodeError):
                 pass
-            before = len(keys) - (count - left)
-            del keys[before:], marks[before:]
+            # The fast loop gave up on this batch. Remove the keys that it added, and parse it
+            # again.
+            keys_before_batch = len(keys) - (count - records_left)
+            del keys[keys_before_batch:], marks[keys_before_batch:]
             self._add_keys_slow_path(chunk[start:end], keys, marks)
         self.next_offset = last_offset + 1
         yield keys, marks
 
     def _note_marker(self, batch: bytes) -> None:
+        """Pass a marker to the transaction filter, so that the filter ends its transaction."""
         header = read_header(batch)
         self._transactions.is_marker_obsolete(header, self._control_type_of(batch, header))
 
     def _add_keys_slow_path(
         self, batch: bytes, keys: list[bytes], marks: list[OffsetWithTombstoneBit]
     ) -> None:
+        """Add the batch's keys and marks with the general parser, or note the batch
+        as unreadable.
+        """
         header = read_header(batch)
         _, spans = read_record_spans(batch, header)
         if header.record_count and not spans:

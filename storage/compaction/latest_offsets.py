@@ -33,6 +33,7 @@ _HASH_SIZE = 16
 _RECORD_MARK_BYTES = 8
 _ENTRY_SIZE = _HASH_SIZE + _RECORD_MARK_BYTES
 _BLOCK_ENTRIES = 64
+"""The entries of a run are written and read in blocks of this many, each with a CRC."""
 _RUN_BYTES = 3 << 10  # the memory of one run during a merge: a block, and its iterator
 _SORT_RUNS_MIN = 16
 
@@ -69,14 +70,14 @@ class KeyMap:
         self._keys_max = keys_max
 
     def put(self, keys: Sequence[bytes], marks: Sequence[OffsetWithTombstoneBit]) -> int:
-        known, entries = self._marks, zip(_hash_long_keys(keys), marks, strict=True)
-        if len(known) + len(keys) <= self._keys_max:
-            known.update(entries)
+        marks_by_key, entries = self._marks, zip(_hash_long_keys(keys), marks, strict=True)
+        if len(marks_by_key) + len(keys) <= self._keys_max:
+            marks_by_key.update(entries)
             return len(keys)
         for count, (key, mark) in enumerate(entries):
-            if len(known) >= self._keys_max and key not in known:
+            if len(marks_by_key) >= self._keys_max and key not in marks_by_key:
                 return count
-            known[key] = mark
+            marks_by_key[key] = mark
         return len(keys)
 
     def latest_marks(self) -> Iterator[OffsetWithTombstoneBit]:
@@ -131,7 +132,10 @@ class SortedKeys:
         return count
 
     def finish(self) -> None:
-        """Call this between the last `put` and `latest_marks`."""
+        """Merge the runs, and keep the last mark of each key.
+
+        Call this between the last `put` and `latest_marks`.
+        """
         self._write_keys()
         latest = (
             entry[_HASH_SIZE:]
@@ -146,6 +150,7 @@ class SortedKeys:
         return map(int.from_bytes, heapq.merge(*self._latest_runs))
 
     def _write_keys(self) -> None:
+        """Write the dictionary to the file as one sorted run, and empty it."""
         entries = []
         while self._marks:  # one by one, so that no key is in memory twice
             digest, mark = self._marks.popitem()

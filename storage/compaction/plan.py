@@ -41,6 +41,7 @@ class CompactionPlan:
     dirty_offset: int
     dirty_ratio: float
     overdue: bool
+    """Whether a dirty record is older than `max.compaction.lag.ms`."""
     end_offset: int = NEVER
     """Keys from this offset on are left to a later pass."""
 
@@ -71,17 +72,17 @@ def plan_compaction(
         source = segment.source
         if not segment.settled or source.next_offset > last_stable_offset:
             break
-        newest = segment.last_timestamp_ms
+        newest_ms = segment.last_timestamp_ms
         lag_ms = config.min_compaction_lag_ms
-        if lag_ms and newest is not None and timestamp_ms - newest < lag_ms:
+        if lag_ms and newest_ms is not None and timestamp_ms - newest_ms < lag_ms:
             break
         sources.append(source)
         if source.next_offset <= clean_offset:
             clean_bytes += source.size
             continue
         dirty_bytes += source.size
-        oldest = segment.first_timestamp_ms
-        if oldest is not None and timestamp_ms - oldest > config.max_compaction_lag_ms:
+        oldest_ms = segment.first_timestamp_ms
+        if oldest_ms is not None and timestamp_ms - oldest_ms > config.max_compaction_lag_ms:
             overdue = True
     if not sources:
         return None
@@ -104,6 +105,8 @@ def target_offset_for_tombstone_removal(
     """
     if limits.wanted_offset > clean_offset:
         return limits.wanted_offset
+    # A pass is needed if the other replicas allow the removal of expired deletions, or if the
+    # deletions have waited for those replicas for too long.
     is_agreed = (
         0 < min(pending.due_offset(timestamp_ms), clean_offset) <= limits.removable_below_offset
     )

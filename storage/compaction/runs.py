@@ -23,6 +23,7 @@ from storage.compaction.latest_offsets import OffsetWithTombstoneBit
 # base offset, length, leader epoch, attributes, last offset delta, producer id, record count
 _BATCH_HEADER_FIELDS: Final = Struct(">qii5xhi16xq6xi")
 _NO_RECORD_MARK: Final = 1 << 64
+"""A mark above all real ones, which means that no latest record is left."""
 
 
 class RunFilter:
@@ -60,7 +61,7 @@ class RunFilter:
         # the batches, and needs them to find where an absent replica has diverged.
         segment_last = self._segment_end - 1
         fast_path_end = 0 if may_be_unreadable else min(segment_last, keys_end)
-        run_start = end = removed = kept = 0
+        run_start = end = removed_records = kept_records = 0
         size = len(data)
         while end < size:
             start = end
@@ -77,34 +78,37 @@ class RunFilter:
                 elif batches.transactions.is_aborted(producer_id, last_offset):
                     # An aborted batch that has marks needs the full rules.
                     is_fast_path = mark > last_mark
+            # Remove a batch without a latest record, unless it is the last batch of a producer.
             if mark > last_mark and is_fast_path and last_offset not in last_offsets:
                 if run_start < start:
                     yield data[run_start:start]
                 run_start = end
-                removed += count
+                removed_records += count
                 continue
-            latest, value_count = [], 0
+            latest_offsets, value_count = [], 0
             while mark <= last_mark:
-                latest.append(mark >> 1)
+                latest_offsets.append(mark >> 1)
                 value_count += not mark & 1
                 mark = next(marks, _NO_RECORD_MARK)
             if (is_fast_path and value_count == count) or base_offset >= keys_end:
                 if attributes & TRANSACTIONAL_BIT:
                     batches.producers_with_kept_batches.add(producer_id)
-                kept += count
+                kept_records += count
                 continue
             batch = data[start:end]
             must_stay = last_offset == segment_last or leader_epoch != current_epoch
             current_epoch = leader_epoch
-            rest = batches.apply(batch, read_header(batch), set(latest), must_stay=must_stay)
-            if rest is not batch:
+            filtered_batch = batches.apply(
+                batch, read_header(batch), set(latest_offsets), must_stay=must_stay
+            )
+            if filtered_batch is not batch:
                 if run_start < start:
                     yield data[run_start:start]
                 run_start = end
-                if rest is not None:
-                    yield rest
+                if filtered_batch is not None:
+                    yield filtered_batch
         if run_start < size:
             yield data[run_start:]
         self._mark, self._leader_epoch = mark, current_epoch
-        batches.records_before += removed + kept
-        batches.records_after += kept
+        batches.records_before += removed_records + kept_records
+        batches.records_after += kept_records

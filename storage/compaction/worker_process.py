@@ -23,8 +23,8 @@ _ERROR_BYTES_MAX: Final = 1 << 16
 class WorkerProcess:
     """Runs one job at a time in a child process.
 
-    Within `async with`, the process stays for the next job: its start takes longer than a pass over
-    a small log. A job that fails or is abandoned kills it.
+    Within `async with`, the process is kept for the next job, because starting it takes longer than
+    a pass over a small log. The process is killed if a job fails or is abandoned.
     """
 
     def __init__(self) -> None:

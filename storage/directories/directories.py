@@ -6,6 +6,9 @@ more) are stored in one LMDB database, the *environment*, in the first usable di
 contains the id of the environment that has the checkpoints of the directory's logs. Checkpoints
 from any other environment are dropped: they may date from before a truncation, and their recovery
 point would lie above what is synced (SAFETY.md, rule 17).
+
+A log's *manifest* is the file that lists its segments. The file `used-logs` records which logs of a
+directory have received records.
 """
 
 from __future__ import annotations
@@ -55,7 +58,8 @@ class Directories:
         self.all = tuple(directories)
         self.checkpoints = checkpoints
         self._locks = tuple(locks)
-        self._checkpoints_directory = home  # holds the checkpoints; None once it has failed
+        # The directory with the checkpoints; None once it has failed.
+        self._checkpoints_directory = home
         self._vfs = vfs
         self._store = store
         self._owner = owner  # cluster id, node id
@@ -234,6 +238,7 @@ class Directories:
                 self._running_marks[directory] = mark
 
     def problems(self) -> Iterator[Problem]:
+        """Yield a problem for the operator if the checkpoints cannot be written."""
         if self._checkpoints_error is not None:
             yield Problem.with_steps(
                 ProblemKind.BACKGROUND_WORK_FAILS,
@@ -388,6 +393,7 @@ def _drop_stale_checkpoints(directories: Sequence[LogDirectory], checkpoints: Ch
     for directory in directories:
         if directory.offline:
             continue
+        # If the checkpoints have seen a later broker epoch than the mark, the mark is outdated.
         marked_epoch, running_epoch = (
             directory.last_broker_epoch,
             checkpoints.last_used_broker_epoch(directory.directory_id),

@@ -36,6 +36,8 @@ class StopState(Enum):
 
 
 class DependentLog(Protocol):
+    """A log whose health depends on the state of its directory."""
+
     def update_usable(self) -> None: ...
 
 
@@ -129,7 +131,9 @@ class LogDirectory:
         self.failure: str | None = None
         self.failure_errno: int | None = None
         self.failed_path = ""  # the file or folder that `failure` concerns, if the error names it
+        # The background tasks, such as retention and compaction, that fail for logs here.
         self.failing_work = FailingWork()
+        # The replicas that are being copied into this directory.
         self.incoming = IncomingCopies()
         self.losses = RecentLosses()
         self.open_segments = OpenSegments()

@@ -101,6 +101,7 @@ class Folders:
         return None
 
     def _is_in_manifest(self, folder: str, topic_id: Uuid, partition: int) -> bool:
+        """Whether the folder's manifest, the file that lists its segments, names this partition."""
         manifest = ManifestFile(self._vfs, folder).read()
         return manifest is not None and (manifest.topic_id, manifest.partition) == (
             topic_id,
@@ -226,16 +227,19 @@ class Folders:
     def rename_with_ending(
         self, directory: LogDirectory, topic: str, partition: int, ending: str
     ) -> str:
+        """Rename a partition's folder to a unique name with this ending. Returns its new path."""
         return self.rename(self.path(directory, topic, partition), topic, partition, ending)
 
     def rename(self, source: str, topic: str, partition: int, ending: str) -> str:
         """Give a folder a unique name with this ending. Returns its new path."""
         name = names.retired_name(topic, partition, random_uuid(self._random), ending)
         target = os.path.join(os.path.dirname(source), name)
+        # On a full disk, `with_ballast` deletes reserved filler files to make room for the rename.
         with_ballast(self._vfs, os.path.dirname(source), partial(self._vfs.rename, source, target))
         return target
 
     def has_records(self, folder: str) -> bool:
+        """Whether any segment file in the folder is not empty."""
         return any(
             self._vfs.open(os.path.join(folder, name), OpenMode.READ).size()
             for name in self._vfs.listdir(folder)
@@ -282,12 +286,12 @@ class DivergedFolders:
         If the disk fails or is unmounted, its folders only seem to be gone, so they are not
         forgotten.
         """
-        for directory, known in self.by_directory().items():
-            if known and not (directory.offline or directory.is_hanging):
+        for directory, folder_names in self.by_directory().items():
+            if folder_names and not (directory.offline or directory.is_hanging):
                 with contextlib.suppress(OSError):
                     entries = self._vfs.listdir(directory.path)
                     if names.META_PROPERTIES in entries:
-                        self._names[directory] -= {*known}.difference(entries)
+                        self._names[directory] -= {*folder_names}.difference(entries)
 
     def problems(self) -> Iterator[Problem]:
         paths = [
@@ -307,6 +311,7 @@ class DivergedFolders:
             )
 
     def _operator_steps(self, path: str) -> list[Step]:
+        """Return the advice for saving a diverged folder's records, or for deleting the folder."""
         topic, index = names.parse_set_aside(os.path.basename(path)) or ("records", 0)
         steps = salvage_steps(path, topic)
         replicas = (

@@ -27,6 +27,7 @@ _log = logging.getLogger(__name__)
 
 UNLIMITED: Final = 1 << 62
 RESUME_BYTES_MIN: Final = 1 << 20
+"""The smallest margin above the reserve at which a full directory accepts appends again."""
 REFUSAL_BACKOFF_MS: Final = 5_000
 """How long appends stay refused after a failed write. Free space does not show a quota, so only a
 retry can find out whether there is room."""
@@ -94,15 +95,15 @@ class FreeSpace:
     def note(self, free: int) -> bool:
         """Apply a measurement. Returns whether the directory is full."""
         self.free = free
-        available = free - self.reserve if self.reserve else UNLIMITED
+        appendable_bytes = free - self.reserve if self.reserve else UNLIMITED
         if self.full:
             if self.lacking_bytes or self._now_ms() < self._refuse_until_ms:
                 return True
-            self.left = available
+            self.left = appendable_bytes
             self._set_full(False, "accepts appends again")
         else:
-            self.left = available
-            if available <= 0:
+            self.left = appendable_bytes
+            if appendable_bytes <= 0:
                 self._set_full(True, "accepts no appends")
         return self.full
 
@@ -137,6 +138,7 @@ class FreeSpace:
         self.note(self.measure())
 
     def error(self) -> DiskFull:
+        """Return the error for an append to this full directory."""
         keeps = f"; ottla.log.min.free.bytes reserves {self.reserve:,}" if self.reserve else ""
         free = "" if self.free == UNLIMITED else f" ({self.free:,} bytes free{keeps})"
         return DiskFull(
@@ -145,6 +147,7 @@ class FreeSpace:
         )
 
     def _set_full(self, full: bool, what: str) -> None:
+        """Set `full`. If it changes, call `on_change`, and log the text `what`."""
         if full:
             self.left = -1
         if full == self.full:

@@ -74,6 +74,7 @@ class Headroom:
 
 
 def _low_threshold(total: int, amount: int) -> int:
+    """Return a hundredth of `total`, raised to `amount`, but at most a tenth of `total`."""
     return min(total // 10, max(amount, total // 100))
 
 

@@ -45,6 +45,9 @@ def preload_logs(vfs: Vfs, directory: str) -> None:
 
 
 def _is_cold(vfs: Vfs, folder: str) -> bool:
+    """Whether the page cache lacks the folder's partition.metadata, and so probably its other
+    files.
+    """
     try:
         file = vfs.open(os.path.join(folder, names.PARTITION_METADATA), OpenMode.READ)
         with contextlib.closing(file):

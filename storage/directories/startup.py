@@ -50,6 +50,7 @@ def open_directories(
         for path in paths:
             try:
                 locks.append(_lock(vfs, path))
+                # Ask the kernel to read ahead the files that opening the logs will need.
                 preload_logs(vfs, path)
                 directory_id = _check_owner(vfs, path, cluster_id, node_id)
             except OSError as error:
@@ -128,6 +129,7 @@ def _open_directory(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDi
     if meta is None:
         meta = marks.MetaProperties(cluster_id, node_id, random_uuid(random.SystemRandom()))
         marks.write_meta(vfs, path, meta)
+    # `suspect` means that a sync failed during the last use of the directory.
     state, suspect = marks.read_stop_state(vfs, path)
     broker_epoch = marks.read_broker_epoch(vfs, path)
     directory = LogDirectory(

@@ -42,6 +42,8 @@ _Key: TypeAlias = tuple[Uuid, int]
 
 
 class _Entry(NamedTuple):
+    """A slot's position in the file, the offset of the log's first batch, and its flag."""
+
     position: int
     offset: int
     is_synced: bool
@@ -120,6 +122,7 @@ class UsedLogs:
                     self._free(entry.position, is_durable=is_durable)
 
     def _allocate(self) -> int:
+        """Return the position of a free slot, at the end of the file if there is no other."""
         if self._free_positions:
             return self._free_positions.pop()
         self._end_position += _SLOT_BYTES

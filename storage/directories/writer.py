@@ -50,9 +50,11 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 _Job: TypeAlias = tuple[Callable[[], object], Callable[[], object], list[bool]]
+"""The work, the callback for the event loop, and the flag `yielding` (see `WorkerThread.start`)."""
 
 SMALL_WRITES_THREAD: Final = "log-small"
 CPU_YIELDS_MAX: Final = 3
+"""How often the event loop yields its core while it waits for a small write."""
 GATHER_LOOP_TURNS: Final = 4
 GATHER_MS: Final = 4
 """The longest time for which a round gathers small appends.
@@ -62,6 +64,9 @@ adds nothing, within GATHER_LOOP_TURNS and this time. The loop never sleeps for 
 off because a round and its replication cost several times as much as an append.
 """
 SINGLE_ITEM_ROUNDS_MIN: Final = 4
+"""After a round with several appends, this many rounds with one must pass before a round starts at
+once again.
+"""
 _SEMAPHORE_INCREMENT: Final = (1).to_bytes(8, sys.byteorder)
 ROUND_BYTES_MAX: Final = 1024 * 1024
 BEHIND_BYTES: Final = 16 * 1024 * 1024
@@ -212,18 +217,23 @@ class DelayMeter:
 
     @property
     def running_ms(self) -> int:
-        """The age of the operation that is under way."""
+        """How long the current operation has been running, or 0 if none is."""
         began = self._start
         return 0 if began is None else began[0].now_ms() - began[1]
 
     def take_sample(self) -> tuple[int, int]:
-        """Return the longest operation that has ended since the last call, and `running_ms`."""
+        """Return the duration of the longest operation that has ended since the last call, and
+        `running_ms`.
+        """
         longest_ms, self._longest_ms = self._longest_ms, 0
         return longest_ms, self.running_ms
 
 
 class _RoundRunner(Generic[T]):
-    """Passes items to `work` in a thread, and afterwards to `done` on the event loop."""
+    """Passes items to `work` in a thread, and afterwards to `done` on the event loop.
+
+    An exception in either function is set on the future `crashed`, and ends the rounds.
+    """
 
     def __init__(
         self,
@@ -363,18 +373,19 @@ class _WriteBack:
         self._schedule_next()
 
     def _schedule_next(self) -> None:
+        """Start the write-back of the next file, or set a timer for the end of the burst."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
         self._files = {file: None for file in self._files if file.write_backs_due}
-        due = sum(file.write_backs_due for file in self._files)
+        due_count = sum(file.write_backs_due for file in self._files)
         left_ms = self._burst_ends_ms - self._clock.now_ms()
         # Dirty pages count against a container's limit, and cannot be freed.
         size_bytes = WRITE_BACK_BYTES * budget.log_directories
         due_max = budget.item_limit_for(BufferKind.WRITE_BACK, size_bytes, BURST_WRITE_BACKS_MAX)
-        if left_ms > 0 and 0 < due <= due_max:
+        if left_ms > 0 and 0 < due_count <= due_max:
             self._timer = asyncio.get_running_loop().call_later(left_ms / 1000, self._schedule_next)
-        elif due:
+        elif due_count:
             self._rounds.add(next(iter(self._files)))
 
 
@@ -504,9 +515,10 @@ class DirectoryWriter:
             (self._small if writes.can_run_inline else self._large).add(log)
 
     def _update_unwritten_bytes(self, writes: WriteQueue) -> None:
-        left = writes.appended_bytes - writes.done_bytes
-        self.unwritten_bytes += left - writes.counted_bytes
-        writes.counted_bytes = left
+        """Correct this queue's share of `unwritten_bytes`, which is kept in its `counted_bytes`."""
+        queued_bytes = writes.appended_bytes - writes.done_bytes
+        self.unwritten_bytes += queued_bytes - writes.counted_bytes
+        writes.counted_bytes = queued_bytes
         if self.is_behind or self.unwritten_bytes > BEHIND_BYTES:
             self._update_backlog_flags()
 
@@ -526,6 +538,7 @@ class DirectoryWriter:
     def _on_round_finished(self, logs: Sequence[WritableLog]) -> None:
         for log in logs:
             writes = log.writes
+            # `refusal` is the error with which a full disk has rejected a write.
             if writes.steps or writes.refusal or writes.write_back_file or self.is_behind:
                 self._finish_with_pending_work(log)
             else:
@@ -548,6 +561,7 @@ class DirectoryWriter:
 
 
 def _append_small(probe: Callable[[], object], logs: Sequence[WritableLog]) -> None:
+    """Run the short write queues of `logs`. An empty round only probes the disk."""
     if not logs:
         probe()
     for log in logs:

@@ -88,6 +88,7 @@ def dump_archive(
 
 
 async def _read_manifest(store: Store, cluster_id: str | None, point: str | None) -> Manifest:
+    """Return the cluster's latest manifest, or that of the restore point named `point`."""
     clusters = await select_cluster_ids(store, cluster_id)
     if len(clusters) > 1:
         raise ArchiveError(f"{store.url} has {', '.join(clusters)}; choose one with --cluster-id")
@@ -107,16 +108,18 @@ def _select_partitions(manifest: Manifest, name: str) -> list[tuple[str, int, Pa
 
     If `name` could mean a topic or a partition, it means the topic.
     """
-    known = [
+    all_partitions = [
         (topic.name, index, partition)
         for topic in manifest.topics
         for index, partition in enumerate(topic.partitions)
     ]
-    selected = [(topic, index, partition) for topic, index, partition in known if topic == name]
+    selected = [
+        (topic, index, partition) for topic, index, partition in all_partitions if topic == name
+    ]
     if not selected:
         selected = [
             (topic, index, partition)
-            for topic, index, partition in known
+            for topic, index, partition in all_partitions
             if f"{topic}-{index}" == name
         ]
     if not selected:
@@ -127,6 +130,7 @@ def _select_partitions(manifest: Manifest, name: str) -> list[tuple[str, int, Pa
 def _iter_extents(
     runner: asyncio.Runner, store: Store, partition: Partition, first: int
 ) -> Iterator[Extent]:
+    """Yield the partition's extents that end above the offset `first`, including those in pages."""
     for entry in partition.extents:
         if entry.end_offset > first:
             inner = runner.run(read_page(store, entry)).extents if entry.is_page else (entry,)

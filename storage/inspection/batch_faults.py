@@ -33,11 +33,11 @@ def header_faults(header: BatchHeader, next_offset: int, last_epoch: int) -> Ite
     """
     if header.base_offset < next_offset:
         yield f"it begins at offset {header.base_offset}, but the log had reached {next_offset}"
-    offsets = header.last_offset_delta + 1
-    if offsets < 1:
+    offset_count = header.last_offset_delta + 1
+    if offset_count < 1:
         yield f"it ends at offset {header.last_offset}, before it begins"
-    elif not 0 <= header.record_count <= offsets:
-        yield f"it claims {header.record_count} records in {offsets} offsets"
+    elif not 0 <= header.record_count <= offset_count:
+        yield f"it claims {header.record_count} records in {offset_count} offsets"
     if header.leader_epoch < last_epoch:
         yield f"its leader epoch is {header.leader_epoch}, after {last_epoch}"
     if header.attributes & COMPRESSION_MASK not in _CODECS:
@@ -57,8 +57,9 @@ def header_faults(header: BatchHeader, next_offset: int, last_epoch: int) -> Ite
 def _has_valid_sequence(header: BatchHeader) -> bool:
     """Whether the batch has a valid sequence, or needs none.
 
-    Markers have no sequence, and neither have the offsets that a group coordinator writes within a
-    transaction. (Kafka's coordinator writes sequence 0 for these.)"""
+    Transaction markers have no sequence. Neither have the consumer offsets that a group coordinator
+    writes within a transaction. (Kafka's coordinator writes sequence 0 for these.)
+    """
     if header.base_sequence == NO_SEQUENCE:
         return header.is_transactional or header.is_control
     return header.base_sequence >= 0
@@ -70,14 +71,14 @@ def record_faults(header: BatchHeader, data: Buffer) -> Iterator[str]:
     Raises DecodeError if the records are unreadable.
     """
     last_offset = header.base_offset - 1
-    largest = -1
+    largest_ms = -1
     for record in iter_records(data, 0, header):
         if record.offset <= last_offset:
             yield f"its record with offset {record.offset} comes after offset {last_offset}"
         last_offset = record.offset
-        largest = max(largest, record.timestamp)
-    if header.record_count and not header.log_append_time and largest != header.max_timestamp:
-        yield f"its largest timestamp is {largest}; the header says {header.max_timestamp}"
+        largest_ms = max(largest_ms, record.timestamp)
+    if header.record_count and not header.log_append_time and largest_ms != header.max_timestamp:
+        yield f"its largest timestamp is {largest_ms}; the header says {header.max_timestamp}"
 
 
 def frame_fault(header: BatchHeader, data: Buffer) -> str | None:

@@ -96,6 +96,10 @@ def _read(file: VfsFile, position: int, end: int, size: int) -> bytes:
 
 
 def _parse_header(data: bytes, start: int, position: int) -> BatchHeader:
+    """Parse the header at `data[start]`.
+
+    Raises Damage at the file's `position` if it is invalid.
+    """
     try:
         header = read_header(data, start)
     except DecodeError as error:

@@ -35,6 +35,7 @@ def committed_records(vfs: Vfs, source: str, from_offset: int) -> Iterator[Recor
 
 
 def _segment_paths(vfs: Vfs, folder: str, from_offset: int) -> list[str]:
+    """Return the paths of the segments, from the one that contains `from_offset` on."""
     file_names = vfs.listdir(folder) if vfs.is_dir(folder) else []
     paths = [
         os.path.join(folder, n) for n in sorted(file_names) if names.base_offset_of(n) is not None
@@ -42,7 +43,7 @@ def _segment_paths(vfs: Vfs, folder: str, from_offset: int) -> list[str]:
     if not paths:
         raise ConfigError(f"{folder} is not the folder of a log: it has no files like 0….log")
     while len(paths) > 1 and int(os.path.basename(paths[1])[:20]) <= from_offset:
-        del paths[0]  # so that a replay can continue after a damaged segment
+        del paths[0]  # skip earlier segments, so that damage in them does not stop the read
     return paths
 
 

@@ -100,6 +100,7 @@ class Comparison:
         return self.difference is not None and self.harmless_reason is None
 
     def sentence(self) -> str:
+        """Describe the result in one line for the user."""
         first, other = self.folders
         both = f"{self.name}: {first} and {other}"
         if self.end_offset <= self.start_offset:
@@ -207,21 +208,26 @@ def _compare_once(vfs: Vfs, name: str, logs: tuple[LogReport, LogReport], start:
     difference = _first_difference(vfs, folders, start, end) if start < end else None
     if difference is None:
         return Comparison(name, folders, start, end)
-    harmless: str | None = None
+    harmless_reason: str | None = None
     watermarks = [log.high_watermark for log in (first, other) if log.high_watermark is not None]
     if first.compacted or other.compacted or difference.thinned:
-        difference, harmless = _compare_by_keys(vfs, folders, start, end, difference)
-    if harmless is None and len(watermarks) == 2 and difference.offset >= max(watermarks):
-        harmless = (
+        difference, harmless_reason = _compare_by_keys(vfs, folders, start, end, difference)
+    if harmless_reason is None and len(watermarks) == 2 and difference.offset >= max(watermarks):
+        harmless_reason = (
             f"it lies above the high watermark {max(watermarks)}, and a replica truncates it "
             "when it follows the leader again"
         )
-    return Comparison(name, folders, start, end, difference, harmless)
+    return Comparison(name, folders, start, end, difference, harmless_reason)
 
 
 def _compare_by_keys(
     vfs: Vfs, folders: tuple[str, str], start: int, end: int, difference: Difference
 ) -> tuple[Difference, str | None]:
+    """Compare the last value of each key, because compaction may explain `difference`.
+
+    Returns the difference to report, and the reason why it is harmless, or None.
+    """
+
     def batches(folder: str) -> Iterator[StoredBatch]:
         return (batch for _, batch in replica_batches(vfs, folder, start))
 
@@ -241,22 +247,23 @@ def _compare_by_keys(
 def _first_difference(
     vfs: Vfs, folders: tuple[str, str], start: int, end: int
 ) -> Difference | None:
+    """Return the first batch in [`start`, `end`) that differs between the replicas, or None."""
     first, other = (_batches_in_range(vfs, folder, start, end) for folder in folders)
-    last = [(folder, 0) for folder in folders]
+    previous_places = [(folder, 0) for folder in folders]
     for left, right in zip_longest(first, other):
         if left is None or right is None:
             path, batch = left or right
             what = "one replica has no batch here"
             place = (path, batch.position)
-            places = (place, last[1]) if right is None else (last[0], place)
+            places = (place, previous_places[1]) if right is None else (previous_places[0], place)
             return Difference(batch.header.base_offset, what, places)
-        differs = _describe_difference(left[1], right[1])
+        description = _describe_difference(left[1], right[1])
         places = ((left[0], left[1].position), (right[0], right[1].position))
-        if differs is not None:
+        if description is not None:
             headers = (left[1].header, right[1].header)
             thinned = any(h.record_count <= h.last_offset_delta for h in headers)
-            return Difference(min(h.base_offset for h in headers), differs, places, thinned)
-        last = list(places)
+            return Difference(min(h.base_offset for h in headers), description, places, thinned)
+        previous_places = list(places)
     return None
 
 

@@ -23,6 +23,9 @@ from storage.inspection.stored import StoredCheckpoints, open_checkpoints
 from storage.vfs import OpenMode, Vfs
 
 OpenCheckpoints = Callable[[str], Checkpoints | None]
+"""Opens the checkpoints in a log directory: the broker's database of each log's offsets and leader
+epochs.
+"""
 
 _ATTEMPTS_MAX = 3
 _STOP_STATE_NAMES = {
@@ -41,7 +44,8 @@ def check_directories(
     on_log: Callable[[LogFolder], None] = lambda log: None,
     progress: Progress = lambda count: None,
 ) -> list[DirectoryReport]:
-    """Check all selections. `on_log` is called before each log is read.
+    """Check each selected directory and its selected logs. `on_log` is called before each log is
+    read.
 
     A broker keeps its checkpoints in the first of its log directories. The checkpoints in all of
     `selections` are therefore searched for every log. Raises OSError if a directory cannot be read.
@@ -85,6 +89,7 @@ def _check_directory(vfs: Vfs, selection: Selection, report: DirectoryReport) ->
     report.in_use = vfs.lock_held(os.path.join(path, names.LOCK))
     state = None
     if vfs.exists(os.path.join(path, names.STOP_MARK_FILE)):
+        # `suspect` means that a sync failed during the last use of the directory.
         state, suspect = marks.read_stop_state(vfs, path)
         report.stop = "failed" if suspect else _STOP_STATE_NAMES[state]
     elif kafka is not None:

@@ -71,12 +71,12 @@ def dump_file(
 
 def limit_rows(rows: Iterable[Row], max_rows: int | None, counted: str | None) -> Iterator[Row]:
     """Yield at most `max_rows` rows. If `counted` is set, only rows of that type count."""
-    left = max_rows
+    rows_left = max_rows
     for row in rows:
-        if left is not None and counted in (None, row["type"]):
-            if left <= 0:
+        if rows_left is not None and counted in (None, row["type"]):
+            if rows_left <= 0:
                 return
-            left -= 1
+            rows_left -= 1
         yield row
 
 
@@ -133,6 +133,9 @@ def _log_rows(vfs: Vfs, path: str, from_offset: int, *, records: bool) -> Iterat
 def batch_rows(
     path: str, batches: Iterable[StoredBatch], from_offset: int, *, records: bool
 ) -> Iterator[Row]:
+    """Yield a row for each batch that ends above `from_offset`, and with `records` for
+    its records.
+    """
     for batch in batches:
         if batch.header.next_offset > from_offset:
             yield _batch_row(batch)
@@ -279,6 +282,7 @@ def _base_offset_from_path(path: str) -> int:
 
 
 def _check_size(vfs: Vfs, path: str, entry_size: int) -> None:
+    """Raise DumpError unless the index file consists of whole entries."""
     file = vfs.open(path, OpenMode.READ)
     try:
         size = file.size()

@@ -24,8 +24,8 @@ def snapshot_faults(
 
     `rebuilt` comes from the batches between `first_offset` and the snapshot's offset. A difference
     is not reported if the log lacks the data to confirm it. This applies to batches below
-    `first_offset`, for producers that have expired, and for batches that compaction removed. After
-    a compaction, the remaining batches may have an older epoch, or begin later.
+    `first_offset`, to producers that have expired, and to batches that compaction removed. After a
+    compaction, the remaining batches may have an older epoch, or begin later.
     """
     for producer_id, stored in snapshot.items():
         logged = rebuilt.get(producer_id)

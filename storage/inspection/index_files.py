@@ -59,10 +59,10 @@ def read_entries(
         end = size_without_trailing_zeros(file, entry)
         while position < end:
             data = file.pread(min(entry.size * _ENTRIES_AT_A_TIME, end - position), position)
-            whole = len(data) // entry.size * entry.size
-            if not whole:
+            whole_entry_bytes = len(data) // entry.size * entry.size
+            if not whole_entry_bytes:
                 return
-            for fields in entry.iter_unpack(data[:whole]):
+            for fields in entry.iter_unpack(data[:whole_entry_bytes]):
                 yield position, fields
                 position += entry.size
     finally:
@@ -83,6 +83,7 @@ class _AscendingEntries:
         self.advance()
 
     def advance(self) -> None:
+        """Set `next` to the following valid entry, and report the entries that are skipped."""
         for at, (first, second) in self._entries:
             if first > self.last[0] and second > self.last[1]:
                 self.last = (first, second)
@@ -145,8 +146,8 @@ class OffsetIndexCheck:
 
 
 class TimeIndexCheck:
-    """Checks that every entry points to the batch with the largest timestamp so far, both
-    ascending.
+    """Checks that every entry points to the batch with the largest timestamp so far, and that the
+    entries ascend.
 
     With `exact`, the entry must have the last offset of that batch. Kafka before 4.0 wrote the
     offset of the record itself, or the end of all batches that were appended together.
@@ -167,8 +168,9 @@ class TimeIndexCheck:
         return self._entries.last[0]
 
     def batch(self, header: BatchHeader) -> None:
-        before = self.largest
-        self.largest = max(before, header.max_timestamp)
+        """Compare the next batch of the segment with the entries."""
+        previous_largest = self.largest
+        self.largest = max(previous_largest, header.max_timestamp)
         entries = self._entries
         while entries.next is not None:
             at, timestamp, relative = entries.next
@@ -177,11 +179,11 @@ class TimeIndexCheck:
                 break
             if self._exact and offset < header.last_offset:
                 self._report(at, f"the entry has offset {offset}, where no batch ends")
-            elif timestamp != self.largest or (self._exact and timestamp <= before):
+            elif timestamp != self.largest or (self._exact and timestamp <= previous_largest):
                 self._report(
                     at,
                     f"the entry has timestamp {timestamp} for offset {offset}, but its batch has "
-                    f"{header.max_timestamp}, and earlier batches have up to {before}",
+                    f"{header.max_timestamp}, and earlier batches have up to {previous_largest}",
                 )
             entries.advance()
 
@@ -249,12 +251,14 @@ class TransactionIndexCheck:
             self._report(entry[0], f"the marker at offset {marker_offset} has another producer id")
 
     def finish(self) -> None:
+        """Report the remaining entries, which belong to no marker."""
         self._advance_to_marker(None)
 
     def close(self) -> None:
         self._entries.close()
 
     def _is_trusted(self, stored: AbortedTransaction) -> bool:
+        """Whether the entry lies below `end_offset`, where the file must be up to date."""
         return self._end_offset is None or stored.last_offset < self._end_offset
 
     def _advance_to_marker(self, last_offset: int | None) -> tuple[int, AbortedTransaction] | None:
@@ -271,6 +275,7 @@ class TransactionIndexCheck:
         return None
 
     def _advance(self) -> tuple[int, AbortedTransaction] | None:
+        """Return the next valid entry with its position in the file, and report invalid entries."""
         for at, (version, *fields) in self._entries:
             stored = AbortedTransaction(*fields)
             if version != TRANSACTION_VERSION:

@@ -87,6 +87,7 @@ def _disagreement_in_part(
 def _describe_difference(
     first: _LastRecord | None, other: _LastRecord | None
 ) -> tuple[int, str] | None:
+    """Return (offset, text) if the last records of one key contradict each other, or else None."""
     if first is None or other is None:
         only = first or other
         if only is None or only.value is None or only.has_later_record:
@@ -107,6 +108,11 @@ def _describe_difference(
 def _last_records(
     batches: BatchSource, end_offset: int, part: int, parts: int, keys_max: int
 ) -> dict[bytes, _LastRecord]:
+    """Return the last record of each key in one part of the keys, by the key's digest.
+
+    The keys are divided into `parts` by their digests. Raises _TooManyKeys if this part has more
+    than `keys_max`.
+    """
     aborted = _aborted_ranges(batches)
     last_records: dict[bytes, _LastRecord] = {}
     for batch in batches():

@@ -57,8 +57,8 @@ def leftovers_of_log(
             severity, message = Severity.INFO, "the next start completes an interrupted compaction"
         groups.setdefault((severity, message, suffix), []).append(name)
     for (severity, message, suffix), group in groups.items():
-        shown = group[0] if len(group) == 1 else f"*{suffix}"
-        yield severity, shown, message if len(group) == 1 else f"{len(group)} times: {message}"
+        shown_name = group[0] if len(group) == 1 else f"*{suffix}"
+        yield severity, shown_name, message if len(group) == 1 else f"{len(group)} times: {message}"
 
 
 def _classify_file(name: str, suffix: str, file_names: Collection[str]) -> tuple[Severity, str]:
@@ -84,7 +84,7 @@ def _classify_file(name: str, suffix: str, file_names: Collection[str]) -> tuple
 
 def leftovers_of_directory(found: Collection[str]) -> Iterator[Leftover]:
     """Find leftovers among the names in a log directory."""
-    known = (
+    usual_names = (
         names.META_PROPERTIES,
         names.STOP_MARK_FILE,
         names.LOCK,
@@ -93,7 +93,7 @@ def leftovers_of_directory(found: Collection[str]) -> Iterator[Leftover]:
     )
     optional = (names.BALLAST, names.USED_LOGS, names.PENDING_MOVES)
     for name in sorted(found):
-        if name in (*known, *optional) or names.parse_folder(name) is not None:
+        if name in (*usual_names, *optional) or names.parse_folder(name) is not None:
             continue
         if name.endswith(names.DELETE_FOLDER_SUFFIX):
             yield Severity.INFO, name, "a deleted log; removed at the next start at the latest"

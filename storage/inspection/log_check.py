@@ -76,9 +76,9 @@ class LogCheck:
         ):
             stop = StopState.UNCLEAN
         # If the manifest file is absent, only the checkpoints tell whether it was lost, or whether
-        # the log never had one because it is not imported yet.
-        is_known = self._stored is not None or directory.checkpoints_lost
-        is_sealed = stop is StopState.CLEAN and directory.has_manifests
+        # the log never had one because it still uses the marker files of older metadata versions.
+        may_have_checkpoints = self._stored is not None or directory.checkpoints_lost
+        can_use_stop_time = stop is StopState.CLEAN and directory.has_manifests
         return RecoveryContext(
             topic_id or bytes(16),
             partition,
@@ -87,13 +87,14 @@ class LogCheck:
             cached=stored.manifest,
             checkpoints_lost=directory.checkpoints_lost,
             expects_manifest=directory.has_manifests
-            and is_known
+            and may_have_checkpoints
             and names.MOVING_MARKER not in file_names,
             compacts=bool(stored.clean_offset or (manifest and manifest.gap_offset)),
-            clean_stop_timestamp_ms=stored.stop_timestamp_ms if is_sealed else None,
+            clean_stop_timestamp_ms=stored.stop_timestamp_ms if can_use_stop_time else None,
         )
 
     def run(self) -> LogReport:
+        """Check the files, the batches and the checkpoint of the log, and return the report."""
         report, checkpoint, verdicts = self._report, self._checkpoint, self._verdicts
         snapshots = {}
         if self._stored is not None and checkpoint is not None:
@@ -154,6 +155,9 @@ class LogCheck:
         return dict(sorted(bases.items()))
 
     def _check_manifest(self) -> None:
+        """Report a manifest that is missing, damaged or outdated, and how far the log can be
+        trusted.
+        """
         report, survey = self._report, self._verdicts.survey
         if self._verdicts.has_manifest:
             report.manifest_generation = survey.record.generation

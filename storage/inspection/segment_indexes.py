@@ -142,6 +142,7 @@ class SegmentIndexes:
 
     @property
     def _has_final_indexes(self) -> bool:
+        """Whether the indexes should cover the whole segment, because it was sealed or closed."""
         return self._trust is IndexTrust.TRUSTED or (
             self._trust is IndexTrust.UNKNOWN and self._sealed
         )
@@ -205,6 +206,9 @@ class SegmentIndexes:
         return lambda position, message: self._report(path, message, position)
 
     def _report(self, path: str, message: str, position: int | None = None) -> None:
+        """Add a fault: a warning if the next start rebuilds the index anyway, and otherwise an
+        error.
+        """
         if self._trust is IndexTrust.REBUILT:
             self._add_fault(Severity.WARNING, path, message + _REBUILD_NOTE, position=position)
         else:

@@ -81,7 +81,7 @@ class SegmentScan:
             None  # the last batch that was read, and the path of its file
         )
         self._get_bad_batch_verdicts: Callable[[], list[LogVerdict]] = (
-            list  # of the current segment
+            list  # computes the current segment's verdicts at its first call
         )
         self._unreported_verdicts: list[LogVerdict] = []  # verdicts that no finding mentions yet
         self._final_verdict: LogVerdict | None = None  # the verdict that ends the log early
@@ -98,15 +98,15 @@ class SegmentScan:
         """
         self._next_offset = first_offset
         self._restart_history(first_offset, snapshots)
-        continues = True
+        is_contiguous = True
         for base_offset, following in zip_longest(bases, [*bases][1:]):
             if not bases[base_offset]:
-                continues = base_offset < first_offset
+                is_contiguous = base_offset < first_offset
                 continue
-            if not continues:
+            if not is_contiguous:
                 self._next_offset = base_offset
                 self._restart_history(base_offset, {})
-            continues = self._check_segment(base_offset, following)
+            is_contiguous = self._check_segment(base_offset, following)
         return self._next_offset
 
     def _restart_history(self, offset: int, snapshots: Mapping[int, ProducerState | None]) -> None:
@@ -174,13 +174,13 @@ class SegmentScan:
             recovery_point=report.recovery_point if self._stored is None or self._checkpoint else 0,
             stopped_cleanly=self._stopped_cleanly,
         )
-        recorded = self._verdicts.content_of(base_offset)
+        recorded_content = self._verdicts.content_of(base_offset)
         sums = RunningChecksums.empty(
-            base_offset, has_blocks=recorded is not None and recorded.has_blocks
+            base_offset, has_blocks=recorded_content is not None and recorded_content.has_blocks
         )
         try:
             for batch in self._check_batches(path, file, size, base_offset, following, indexes):
-                if recorded is not None and sums.size < recorded.size:
+                if recorded_content is not None and sums.size < recorded_content.size:
                     for part in batch.parts(file):
                         sums.add_bytes(part)
                     sums.add(batch.header, b"")
@@ -189,13 +189,17 @@ class SegmentScan:
             if following is not None and self._is_segment_removed(following):
                 self._report.note(Severity.INFO, path, "the broker compacted it while it was read")
             else:
-                left = size - damage.position
-                message = f"{damage.cause}; {left} bytes from here on were not read"
+                unread_bytes = size - damage.position
+                message = f"{damage.cause}; {unread_bytes} bytes from here on were not read"
                 self._report_fault_at(path, damage.position, self._next_offset, message)
             self._next_offset = max(self._next_offset, following or 0)
         finally:
             indexes.close()
-        return sums.content if recorded is not None and sums.size >= recorded.size else None
+        return (
+            sums.content
+            if recorded_content is not None and sums.size >= recorded_content.size
+            else None
+        )
 
     def _check_batches(
         self,
@@ -206,6 +210,10 @@ class SegmentScan:
         following: int | None,
         indexes: SegmentIndexes,
     ) -> Iterator[StoredBatch]:
+        """Check each batch of a segment, and yield it.
+
+        Raises Damage if no further batch can be read.
+        """
         for batch in walk_batches(file, 0, size):
             header, position = batch.header, batch.position
             if following is not None and header.next_offset > following:
@@ -271,6 +279,7 @@ class SegmentScan:
         data: memoryview,
         indexes: SegmentIndexes,
     ) -> None:
+        """Apply a batch to the history, and compare an abort marker with the transaction index."""
         compacted = self._report.compacted
         try:
             marker, aborted = self.history.note(header, data, compacted=compacted)
@@ -334,11 +343,12 @@ class SegmentScan:
         return name not in self._vfs.listdir(self._folder)
 
     def _index_trust(self, base_offset: int, following: int | None) -> IndexTrust:
+        """Return whether the next start would use the segment's saved indexes, or rebuild them."""
         if self._checkpoint is None:
-            synced = self._report.recovery_point or 0
-            is_open = following is None or following > synced
+            synced_offset = self._report.recovery_point or 0
+            may_be_unsynced = following is None or following > synced_offset
             is_killed = self._directory.stop not in (None, StopState.CLEAN)
-            is_rebuilt = self._stored is not None or (is_killed and is_open)
+            is_rebuilt = self._stored is not None or (is_killed and may_be_unsynced)
             return IndexTrust.REBUILT if is_rebuilt else IndexTrust.UNKNOWN
         if following is None:  # only a clean stop saves the indexes of the last segment
             is_trusted = self._stopped_cleanly and self._checkpoint.index_point > base_offset
@@ -380,10 +390,14 @@ class SegmentScan:
     def _report_fault(
         self, verdict: LogVerdict | None, path: str, position: int, offset: int, message: str
     ) -> None:
-        point = self._report.recovery_point
+        """Add a finding for a fault, with its verdict.
+
+        A fault in synced data is always an error.
+        """
+        recovery_point = self._report.recovery_point
         if self._directory.kafka is None and (self._stored or self._verdicts.has_manifest):
-            point = self._verdicts.synced_offset
-        is_unsynced = point is not None and self._next_offset >= point
+            recovery_point = self._verdicts.synced_offset
+        is_unsynced = recovery_point is not None and self._next_offset >= recovery_point
         is_error = not is_unsynced
         if verdict is not None:
             # Kafka truncates its log at any fault that is not synced.
@@ -395,7 +409,7 @@ class SegmentScan:
             if verdict.verdict is Verdict.TORN and self._directory.in_use:
                 message += ", unless the broker is writing it at this moment"
         elif is_unsynced:
-            message += f"; above the recovery point {point}"
+            message += f"; above the recovery point {recovery_point}"
         self._report.note(
             Severity.ERROR if is_error else Severity.WARNING, path, message, position, offset
         )

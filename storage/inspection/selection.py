@@ -44,10 +44,10 @@ def select_logs(vfs: Vfs, paths: Sequence[str]) -> list[Selection]:
         entries = vfs.listdir(path)
         if _is_log(entries):
             directory = os.path.dirname(path)
-            known = selections.get(directory, Selection(directory, False, ()))
-            if not known.whole:
+            selection = selections.get(directory, Selection(directory, False, ()))
+            if not selection.whole:
                 selections[directory] = Selection(
-                    directory, False, (*known.logs, _log_folder(path))
+                    directory, False, (*selection.logs, _log_folder(path))
                 )
         elif _is_log_directory(vfs, path, entries):
             logs: list[LogFolder] = []
@@ -66,6 +66,7 @@ def select_logs(vfs: Vfs, paths: Sequence[str]) -> list[Selection]:
 
 
 def _is_log(entries: Sequence[str]) -> bool:
+    """Whether a folder with these file names is the folder of one log."""
     return not {names.PARTITION_METADATA, names.MANIFEST}.isdisjoint(entries) or any(
         names.base_offset_of(name) is not None for name in entries
     )

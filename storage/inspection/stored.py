@@ -92,8 +92,8 @@ class ReadOnlyStore:
             readahead=False,
         )
         # If the file was truncated, reading a page beyond its end would kill this process (SIGBUS).
-        used = (environment.info()["last_pgno"] + 1) * environment.stat()["psize"]
-        if used > os.path.getsize(file):
+        used_bytes = (environment.info()["last_pgno"] + 1) * environment.stat()["psize"]
+        if used_bytes > os.path.getsize(file):
             environment.close()
             raise DecodeError(f"{file} is shorter than its own pages: it was truncated")
         return environment

@@ -97,6 +97,9 @@ class VerdictPredictor:
         return path + names.CLEANED_SUFFIX * self.is_swapped(base_offset)
 
     def is_swapped(self, base_offset: int) -> bool:
+        """Whether this segment is a compacted one whose interrupted swap the next
+        start completes.
+        """
         swap = self.survey.record.pending_swap
         return self.survey.completes_swap and swap is not None and swap[0] == base_offset
 
@@ -139,6 +142,7 @@ class VerdictPredictor:
 
     @property
     def _lost_end_text(self) -> str:
+        """What the next start does with a log that lacks synced records at its end."""
         only_replica_text = (
             _ONLY_REPLICA_TEXT if self.has_manifest else "the only replica stays closed"
         )
@@ -166,7 +170,8 @@ class VerdictPredictor:
     ) -> Iterator[LogVerdict]:
         """Yield the verdicts on the bad batches in a segment, in order.
 
-        `leader_epoch` is the last leader epoch before the segment.
+        `following` is the base offset of the next segment, if there is one. `leader_epoch` is the
+        last leader epoch before the segment.
         """
         circumstances, path = self._circumstances, self.path_of(base_offset)
         batches = BatchWalker(
@@ -215,6 +220,7 @@ class VerdictPredictor:
             )
 
     def _range_verdict(self, base_offset: int, damage: Damage, size: int) -> LogVerdict:
+        """Return the verdict on a damaged range of a file of `size` bytes: MISSING or DAMAGED."""
         content = self.content_of(base_offset)
         is_cut = content is not None and damage.position + damage.size == size < content.size
         verdict = Verdict.MISSING if is_cut or not damage.size else Verdict.DAMAGED
@@ -258,16 +264,18 @@ class VerdictPredictor:
     def wrong_transaction_indexes(self) -> list[str]:
         """Return the paths of the transaction indexes that contradict their checksums."""
         sums = self.survey.transaction_sums
-        wrong = [
+        wrong_bases = [
             base_offset
             for base_offset in self.survey.files
             if base_offset in sums
             and not self.is_swapped(base_offset)
             and not self._index_matches_checksum(base_offset, sums[base_offset])
         ]
-        current_sums = self._survey_again().transaction_sums if wrong else {}
+        current_sums = self._survey_again().transaction_sums if wrong_bases else {}
         return [
-            self._index_path(offset) for offset in wrong if current_sums.get(offset) == sums[offset]
+            self._index_path(offset)
+            for offset in wrong_bases
+            if current_sums.get(offset) == sums[offset]
         ]
 
     def _index_matches_checksum(self, base_offset: int, checksum: TransactionIndexChecksum) -> bool:
@@ -282,6 +290,7 @@ class VerdictPredictor:
         return os.path.join(self._folder, name)
 
     def _survey_again(self) -> FolderSurvey:
+        """Return a new survey, unless the stop was clean, so that nothing can have changed."""
         if self._circumstances.stop is StopState.CLEAN:
             return self.survey
         return take_stable_survey(self._vfs, self._folder, self._circumstances)

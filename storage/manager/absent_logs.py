@@ -105,12 +105,14 @@ class AbsentLogs:
         return max(self._checkpoints.resume_offset(key) for _, key in keys)
 
     def _keys(self, topic_id: Uuid, partition: int) -> list[tuple[LogDirectory, LogKey]]:
+        """Return each directory with the key under which its checkpoints would store this log."""
         return [
             (directory, LogKey(directory.directory_id, topic_id, partition))
             for directory in self._directories.all
         ]
 
     def _had_records(self, directory: LogDirectory, key: LogKey) -> bool:
+        """Whether the log had records above its start offset in this directory."""
         checkpoint = self._checkpoints.log(key)
         # A high watermark also covers unsynced records, which a power cut may remove with their
         # folder. Use it only if the log has a manifest, which implies that the folder was synced.
@@ -124,8 +126,10 @@ class AbsentLogs:
         self, directory: LogDirectory, key: LogKey, *, with_high_watermark: bool = True
     ) -> int:
         """Return an offset that the log's end has certainly reached."""
-        checkpoint, used = self._checkpoints.log(key), directory.used_logs
-        first_offset = None if used is None else used.first_offset((key.topic_id, key.partition))
+        checkpoint, used_logs = self._checkpoints.log(key), directory.used_logs
+        first_offset = (
+            None if used_logs is None else used_logs.first_offset((key.topic_id, key.partition))
+        )
         return max(
             checkpoint.recovery_point if checkpoint else 0,
             (self._checkpoints.high_watermark(key) or 0) if with_high_watermark else 0,

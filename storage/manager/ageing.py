@@ -81,6 +81,7 @@ class ExpiryScheduler:
             )
         if now_ms >= self._producers_due_ms[directory]:
             self._producers_due_ms[directory] = now_ms + self._producer_check_interval_ms
+            # Producers that were last seen before this time have expired.
             seen_ms = expiry_timestamp_ms(self._clock) - self.producer_expiration_ms
             await self._visit_due_logs(
                 self._logs.agenda(directory).producers, seen_ms, self._expire_producers
@@ -108,10 +109,14 @@ class ExpiryScheduler:
         await for_each(self._logs.all(), run_all)
 
     def _apply_retention(self, log: Log) -> int:
+        """Delete the log's expired segments, and return its next retention deadline."""
         self.delete_expired_segments(log, expiry_timestamp_ms(self._clock))
         return retention_deadline_ms(log, self._logs.hold(log))
 
     def _expire_producers(self, log: Log) -> int:
+        """Forget the log's idle producers, and return when the longest idle remaining one
+        was seen.
+        """
         log.snapshots.expire_producers(
             expiry_timestamp_ms(self._clock), self.producer_expiration_ms
         )
@@ -120,6 +125,7 @@ class ExpiryScheduler:
         return NEVER if seen_ms is None else seen_ms
 
     def note_forgotten_producers(self, log: Log) -> None:
+        """Note that the log's producers must be counted again."""
         if self._logs.is_open(log):
             self._logs.agendas[log.directory].producer_entries.uncounted.add(log)
 
@@ -134,23 +140,24 @@ class ExpiryScheduler:
 
     def delete_expired_segments(self, log: Log, timestamp_ms: int) -> None:
         """Delete the segments that retention does not keep at `timestamp_ms`."""
-        before, hold = log.size_bytes, self._logs.hold(log)
-        high_watermark, failing = self._logs.high_watermark(log), log.directory.failing_work
+        bytes_before, hold = log.size_bytes, self._logs.hold(log)
+        high_watermark, failing_work = self._logs.high_watermark(log), log.directory.failing_work
         try:
             log.advance_log_start(min(hold.tiered_start_offset or 0, high_watermark))
             count = delete_old_segments(log, timestamp_ms, high_watermark, hold)
         except ProtocolError as error:
             _log.warning("retention: %s", error)
             now_ms, retry_ms = self._clock.now_ms(), self._retention_interval_ms
-            failing.note_failure(Task.RETENTION, log, error, now_ms=now_ms, retry_ms=retry_ms)
+            failing_work.note_failure(Task.RETENTION, log, error, now_ms=now_ms, retry_ms=retry_ms)
             return
-        failing.note_success(Task.RETENTION, log)
+        failing_work.note_success(Task.RETENTION, log)
         if count:
             self._counts.segments_deleted += count
-            self._counts.bytes_deleted += before - log.size_bytes
+            self._counts.bytes_deleted += bytes_before - log.size_bytes
 
 
 def _roll_if_due(log: Log) -> int:
+    """Roll the active segment if it is too old, and return the next deadline for a roll."""
     if not log.directory.free_space.full:
         with contextlib.suppress(ProtocolError):  # the next append reports the fault of the disk
             roll_if_old(log)

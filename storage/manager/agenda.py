@@ -115,6 +115,7 @@ class HousekeepingSchedule:
         Each is the time at which the log's longest idle producer was last seen.
         `producer.id.expiration.ms` is not added, because that setting may change at any time.
         """
+        # The logs with batches that recovery would have to read again after a crash.
         self.replays: ReplayBacklog[Log] = ReplayBacklog()
         self.producer_entries = ProducerCount()
         self._is_open = is_open
@@ -137,6 +138,7 @@ class HousekeepingSchedule:
                     self._forget(log)
 
     def _note_activity(self, paths: Mapping[Log, str]) -> None:
+        """Make the logs in `paths` due for the checks that follow any append or change."""
         self.recent_paths.update(paths)
         self.retention.mark_due(paths)
         self.producers.mark_due(paths)

@@ -33,7 +33,7 @@ class CheckpointWriter:
         self._checkpoints = checkpoints
         self._executor = ThreadPoolExecutor(1, "checkpoints")
         self._committing: asyncio.Future[bool] | None = None
-        self._last_error = ""  # of the last failed commit, so that it is logged once
+        self._last_error = ""  # the error of the last failed commit, so that it is logged once
 
     def note(self, log: Log) -> None:
         """Note the checkpoint of a log, and stop watching the log if it has no work left."""

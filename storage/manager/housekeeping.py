@@ -160,12 +160,13 @@ class Housekeeping:
         await self._report_failures()
 
     async def _maintain_directory(self, directory: LogDirectory) -> None:
+        """Run steps 1 to 5 of a round for one directory."""
         now_ms = self._clock.now_ms()
         is_idle_check_due = now_ms >= self._close_idle_due_ms[directory]
         await self._check_files(directory, of_all_logs=is_idle_check_due)
         await self.leftovers.survey(directory)
-        wanted = directory, self._directories.wants_block_checksums
-        if self._directories.wants_manifests and wanted not in self._upgraded_directories:
+        upgrade = directory, self._directories.wants_block_checksums
+        if self._directories.wants_manifests and upgrade not in self._upgraded_directories:
             await self._enable_manifests(directory)
         for log in self._logs_to_visit(directory):
             if (work := _choose_flush(log, now_ms)) is not None:
@@ -187,6 +188,10 @@ class Housekeeping:
             await self._threads.run(directory, self._unlink_due_files, directory, watched)
 
     async def _check_files(self, directory: LogDirectory, *, of_all_logs: bool) -> None:
+        """Measure the free space, and rescue the logs whose active file somebody has removed.
+
+        Without `of_all_logs`, only the recently active logs are checked.
+        """
         agenda = self._logs.agenda(directory)
         paths = agenda.active_paths.copy() if of_all_logs else agenda.recent_paths
         agenda.recent_paths = {}
@@ -217,6 +222,7 @@ class Housekeeping:
     def _inspect_disk(
         self, directory: LogDirectory, paths: Mapping[Log, str]
     ) -> tuple[list[tuple[LogDirectory, int]], list[Log]]:
+        """Return the measured free space, and the logs whose active file is gone. Blocks."""
         self._directories.maintain_free_space(directory)
         return self._directories.measure_free_space([directory]), find_removed_by_path(
             self._vfs, paths
@@ -271,19 +277,21 @@ class Housekeeping:
             work_max = REPLAY_WORK_MAX // len(self._directories.all)
             timestamp_ms = self._clock.timestamp_ms()
             replays = self._logs.agenda(directory).replays.candidates(work_max, timestamp_ms)
-            due = choose_logs_to_snapshot(replays, work_max, timestamp_ms)
+            due_logs = choose_logs_to_snapshot(replays, work_max, timestamp_ms)
             # On a full disk a sync might fail, which would take the directory offline.
-            if not due or directory.free_space.full:
+            if not due_logs or directory.free_space.full:
                 return False
-            for log in due:
+            for log in due_logs:
                 await self._take_snapshot(log)
         self.checkpoint_writer.commit_soon()
         return True
 
     async def _take_snapshot(self, log: Log) -> None:
+        """Encode the log's producer state in steps, and save it together with a sync of the log."""
         producers = log.producers
         with contextlib.closing(producers.encode_in_steps()) as steps:
             for data in steps:
+                # Every step but the last yields None. The last one yields the encoded state.
                 if data is None:
                     await asyncio.sleep(0)
         if self._logs.is_open(log) and log.health.usable and log.producers is producers:
@@ -312,14 +320,14 @@ class Housekeeping:
         The segments are deleted in any case: on a full disk, that is what frees space.
         """
         record_starts = partial(self._record_log_starts, logs)
-        saved = all(await asyncio.gather(*map(record_starts, self._directories.all)))
+        is_saved = all(await asyncio.gather(*map(record_starts, self._directories.all)))
         for log in (log for log in logs if log.health.usable):
             log.checkpointer.note()
-        saved &= await self.checkpoint_writer.commit_in_thread()
+        is_saved &= await self.checkpoint_writer.commit_in_thread()
         timestamp_ms = expiry_timestamp_ms(self._clock)
         for log in logs:
             self.ageing.delete_expired_segments(log, timestamp_ms)
-        return saved
+        return is_saved
 
     async def _record_log_starts(self, logs: Sequence[Log], directory: LogDirectory) -> bool:
         """Commit the manifests of the `logs` that are in `directory`."""
@@ -341,6 +349,11 @@ class Housekeeping:
         )
 
     def _unlink_due_files(self, directory: LogDirectory, logs: Sequence[Log]) -> None:
+        """Delete the removed files and the retired folders whose delay has passed.
+
+        Blocks. A *retired* folder has been renamed out of use. On a full disk, the delays are
+        ignored.
+        """
         now_ms, is_full = self._clock.now_ms(), directory.free_space.full
         for log in logs:
             try:
@@ -367,6 +380,7 @@ async def _repeat_each_interval(work: Callable[[], Awaitable[None]]) -> None:
 
 
 def _try_saving_log_start(log: Log) -> bool:
+    """Run the log's write queue, and return whether its start offset is durable. Blocks."""
     try:
         log.write_queued()
     except ProtocolError:
@@ -378,9 +392,9 @@ def _choose_flush(log: Log, now_ms: int) -> Callable[[], None] | None:
     """Return the function that syncs what is due in a log, or None if nothing is."""
     if not log.health.usable:
         return None
-    unflushed = log.log_end_offset - log.recovery_point
+    unflushed_records = log.log_end_offset - log.recovery_point
     is_late = now_ms - log.durability.flushed_ms >= log.config.flush_ms
-    if unflushed and (is_late or unflushed >= log.config.flush_messages):
+    if unflushed_records and (is_late or unflushed_records >= log.config.flush_messages):
         return log.flush
     return log.flush_sealed if needs_sealed_flush(log) else None
 

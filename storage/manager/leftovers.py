@@ -54,6 +54,10 @@ class SetAsideFolder:
 
 @dataclass(frozen=True, slots=True)
 class _DirectoryUsage:
+    """One *survey*: the set-aside folders by path, and the sizes of deleted files and of
+    open logs.
+    """
+
     folders: dict[str, SetAsideFolder]
     deleted_bytes: int
     log_bytes: int
@@ -75,6 +79,7 @@ class NonLogUsage:
         self._surveys: dict[LogDirectory, _DirectoryUsage] = {}
 
     def set_aside(self, directory: LogDirectory) -> list[SetAsideFolder]:
+        """Return the set-aside folders that the last survey of the directory has found."""
         survey = self._surveys.get(directory)
         return [] if survey is None else [*survey.folders.values()]
 
@@ -127,7 +132,7 @@ class NonLogUsage:
     def _measure(
         self, directory: LogDirectory, logs: Sequence[Log], log_bytes: int
     ) -> _DirectoryUsage:
-        known = {folder.path: folder for folder in self.set_aside(directory)}
+        known_folders = {folder.path: folder for folder in self.set_aside(directory)}
         folders, deleted_bytes, retired = {}, 0, self._retired.paths()
         for name in self._vfs.listdir(directory.path):
             path = os.path.join(directory.path, name)
@@ -135,7 +140,7 @@ class NonLogUsage:
                 if path in retired or names.parse_kept_folder_name(name) is not None:
                     deleted_bytes += sum(self._file_sizes(path))
                 elif (partition := names.partition_of_set_aside(name)) is not None:
-                    folders[path] = known.get(path) or self._read_folder(path, partition)
+                    folders[path] = known_folders.get(path) or self._read_folder(path, partition)
                     self._compare_with_open_log(folders[path])
         for log in logs:
             if log.segment_list.has_removed_files:
@@ -178,6 +183,7 @@ class NonLogUsage:
         return None
 
     def _compare_with_open_log(self, folder: SetAsideFolder) -> None:
+        """Compare a stray folder's last batch with the open log's batch at that offset."""
         log = self._open_log_covering(folder)
         if log is None or log.directory.is_stuck or folder.compared_with == (log, log.truncations):
             return

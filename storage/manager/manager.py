@@ -84,6 +84,7 @@ class LogManager:
         self._directories = directories
         self._clock = clock
         self._logs = OpenLogs(self.checkpoints, self.directories)
+        # Folders that were renamed out of use, and wait for their removal.
         self._retired = RetiredFolders()
         self._folders = Folders(vfs)
         self._folders_lock = threading.Lock()
@@ -111,6 +112,7 @@ class LogManager:
             self._retired.add(clock.now_ms(), path)
         self._schedule_deleted_folders()
         self._note_unclean_logs()
+        # Handles the folders that belong to no open log.
         self.unused = UnusedFolders(
             self.directories,
             folders=self._folders,
@@ -121,6 +123,7 @@ class LogManager:
             clock=clock,
             vfs=vfs,
         )
+        # Knows which logs have had records, although their folders are missing.
         self.absent = AbsentLogs(directories, self.checkpoints)
         self.opener = LogOpener(
             directories,
@@ -135,6 +138,7 @@ class LogManager:
             clock=clock,
             vfs=vfs,
         )
+        # Tracks the folders of logs that had committed records which their leader lacked.
         self.diverged = DivergedFolders(self.directories, vfs)
         self.sampled_topic_ids = self._folders.sample_topic_ids(
             self.directories, SAMPLED_TOPICS_MAX
@@ -335,7 +339,7 @@ class LogManager:
         Returns the new path of the old folder, for `retire`. Raises OSError if the old folder's
         disk fails. Nothing is changed then.
         """
-        retired = self._folders.rename_with_ending(
+        retired_path = self._folders.rename_with_ending(
             log.directory, log.topic, log.partition, names.DELETE_FOLDER_SUFFIX
         )
         key = (log.topic_id, log.partition)
@@ -344,10 +348,10 @@ class LogManager:
         self.checkpoints.forget(log.key)
         self._logs.put(key, self.moving.copies.pop(key))
         copy.note_high_watermark(high_watermark)
-        return retired
+        return retired_path
 
     def retire(self, path: str, config: LogConfig) -> None:
-        """Remove a folder after `file.delete.delay.ms`."""
+        """Schedule the removal of a renamed folder, after `file.delete.delay.ms`."""
         self._retired.add(self._clock.now_ms() + config.file_delete_delay_ms, path)
 
     def incoming_bytes(self, directory: LogDirectory) -> int:
@@ -485,12 +489,12 @@ class LogManager:
             return
         self._closed = True
         self.housekeeping.stop()
-        synced = {directory.path for directory in self.directories if directory.running}
+        synced_paths = {directory.path for directory in self.directories if directory.running}
         self.unused.close_released()
         for directory in self.directories:
             try:
                 if not self.unused.are_all_synced(directory):
-                    synced.discard(directory.path)
+                    synced_paths.discard(directory.path)
             except OSError as error:
                 directory.fail(error)
         # Close several logs at once: the file system combines waiting syncs into one commit.
@@ -498,13 +502,13 @@ class LogManager:
             logs = [log for log in self.logs() if log.directory.running]
             for log, closed in zip(logs, closers.map(close_log, logs), strict=True):
                 if not closed:
-                    synced.discard(log.directory.path)
+                    synced_paths.discard(log.directory.path)
         self._directories.mark_failed()
         self.housekeeping.checkpoint_writer.note_all()
         self._directories.note_stop(self._clock.timestamp_ms())
         if self.housekeeping.checkpoint_writer.commit():
             for directory in self.directories:
-                if directory.path in synced and not directory.offline:
+                if directory.path in synced_paths and not directory.offline:
                     self._directories.mark(directory, MarkState.CLEAN)
         self.checkpoints.close()
         self._directories.release()

@@ -97,7 +97,7 @@ class MovingLogs:
         Each copy either becomes the log, or its folder is renamed for deletion. Returns the paths
         of the renamed folders. The accepted moves are in `pending` afterwards.
         """
-        removed: list[str] = []
+        discarded_paths: list[str] = []
         interrupted: list[PendingMove] = []
         for directory in self._directories.all:
             if directory.offline:
@@ -106,20 +106,25 @@ class MovingLogs:
                 for topic, partition in self._folders.list_partitions(directory):
                     folder = self._folders.path(directory, topic, partition)
                     if self._vfs.exists(self._marker_path(folder)):
-                        removed += self._complete_or_discard_copy(
+                        discarded_paths += self._complete_or_discard_copy(
                             directory, topic, partition, interrupted
                         )
             except OSError as error:
                 directory.fail(error)
         self.pending.load(interrupted)
-        return removed
+        return discarded_paths
 
     def _complete_or_discard_copy(
         self, directory: LogDirectory, topic: str, partition: int, interrupted: list[PendingMove]
     ) -> list[str]:
+        """Resolve one copy by the table above.
+
+        Returns the paths of folders to delete. The move of a discarded copy is added to
+        `interrupted` if its original log still exists.
+        """
         folder = self._folders.path(directory, topic, partition)
         topic_id = self._folders.topic_id(directory, topic, partition)
-        elsewhere = [
+        other_directories = [
             other
             for other in self._directories.all
             if other is not directory
@@ -129,13 +134,15 @@ class MovingLogs:
         is_complete = (
             self._vfs.open(self._marker_path(folder), OpenMode.READ).pread(64, 0) == _COMPLETE
         )
-        if is_complete and not elsewhere:
+        if is_complete and not other_directories:
             if any(other.offline for other in self._directories.all):
                 return []  # see `check_not_unresolved_copy`
             self._remove_marker(folder)
             return []
-        if topic_id is not None and elsewhere:
-            interrupted.append(PendingMove(topic, topic_id, partition, elsewhere[0], directory))
+        if topic_id is not None and other_directories:
+            interrupted.append(
+                PendingMove(topic, topic_id, partition, other_directories[0], directory)
+            )
         _log.warning("the move to %s was interrupted: its unfinished copy is removed", folder)
         return [
             self._folders.rename_with_ending(
@@ -163,7 +170,7 @@ class MovingLogs:
 
         Raises OSError if the disk fails, and KAFKA_STORAGE_ERROR if the directory is offline.
         """
-        self._directories.enable_manifests(directory)  # it may not have had a log yet
+        self._directories.enable_manifests(directory)  # the directory may not have had a log yet
         directory.check_online()
         folder = self._folders.path(directory, log.topic, log.partition)
         self._folders.clear(directory, log.topic, log.partition)

@@ -115,6 +115,7 @@ class OpenLogs:
     def put(self, key: PartitionKey, log: Log) -> None:
         """Add a log, or replace the log with this key."""
         agenda = self.agendas[log.directory]
+        # The log reports its events by adding itself to the dictionaries of the schedule.
         log.on_change, log.appended = agenda.changed.setdefault, agenda.appended
         log.on_configured, log.high_watermarks = self._on_config_changed, self._high_watermarks
         with self._lock:
@@ -131,6 +132,7 @@ class OpenLogs:
             return log
 
     def _detach(self, log: Log | None) -> None:
+        """Disconnect a removed or replaced log from the shared state. The caller holds the lock."""
         if log is not None:
             self._counts[log.directory] -= 1
             log.high_watermarks, log.appended = {}, {}
@@ -153,14 +155,14 @@ class OpenLogs:
     def checkpoint_high_watermarks(self) -> None:
         """Pass the high watermarks that have changed to the checkpoints, for their next commit."""
         with self._lock:
-            moved = self._high_watermarks.copy()
+            changed_watermarks = self._high_watermarks.copy()
             self._checkpoints.note_high_watermarks(
-                zip(map(_GET_LOG_KEY, moved), moved.values(), strict=True)
+                zip(map(_GET_LOG_KEY, changed_watermarks), changed_watermarks.values(), strict=True)
             )
             self._high_watermarks.clear()
         # Reads normally drop the finished transactions from the producer state. Without this, they
         # would pile up on a replica that nobody reads.
-        for log in filter(attrgetter("producers.has_transactions"), moved):
+        for log in filter(attrgetter("producers.has_transactions"), changed_watermarks):
             log.producers.forget_decided(self.high_watermark(log))
 
 

@@ -35,7 +35,7 @@ from storage.vfs import Vfs
 
 _log = logging.getLogger(__name__)
 
-PREFERRED_DIRECTORIES_MAX = 10_000  # partitions for whose logs a directory was chosen
+PREFERRED_DIRECTORIES_MAX = 10_000  # the most partitions whose chosen directory is remembered
 
 
 class LogOpener:
@@ -102,6 +102,8 @@ class LogOpener:
                 log.directory.check_not_hanging()
             return is_same
 
+        # A *released* log is out of use, but not yet closed. Close those that share this
+        # partition's folder or topic id.
         self._unused.close_released(is_in_the_way)
         try:
             with self._folders_lock:
@@ -136,6 +138,7 @@ class LogOpener:
                 self._directories.enable_manifests(directory)
                 self._unused.note_used((topic_id, partition))
                 self._moving.check_not_unresolved_copy(directory, topic, partition)
+                # A sync failed in the last run, so this file may exist only in the page cache.
                 if directory.suspect:
                     self._folders.rewrite_partition_metadata(directory, topic, partition, topic_id)
                 other_directories = self._folders.other_directories_with(
@@ -222,8 +225,8 @@ class LogOpener:
         return with_ballast(self._vfs, directory.path, load, is_routine=True)
 
     def _keep_longer_log(self, first: Log, other: Log) -> Log:
-        """Keep one of two logs of a partition: the one with the later leader epoch, then the later
-        end.
+        """Of two logs of one partition, keep the one with the later leader epoch, or else the one
+        with the later end.
 
         A broker creates a second log while the directory of the first is missing. The other log's
         folder is renamed. It is deleted if it is empty, ends in -stray if it is a prefix of the

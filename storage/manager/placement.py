@@ -36,5 +36,5 @@ class Placement(Protocol):
         ...
 
     def on_change(self) -> None:
-        """Called when logs were opened, or that a move between directories has begun or ended."""
+        """Called when logs were opened, or when a move between directories has begun or ended."""
         ...

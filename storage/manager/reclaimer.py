@@ -97,6 +97,10 @@ class Reclaimer:
                 spare_bytes = 0
 
     def _plan_rewrite(self, log: Log, spare_bytes: int = 0) -> RewritePlan | None:
+        """Return how to shorten the log's oldest segment, or None.
+
+        `spare_bytes` is the ballast that may be deleted.
+        """
         if not log.health.usable or log.rewrites.is_running or not log.directory.free_space.full:
             return None
         try:
@@ -110,6 +114,7 @@ class Reclaimer:
         return None
 
     async def _rewrite(self, log: Log, plan: RewritePlan) -> None:
+        """Raise the log start offset, and replace the segment with its shortened copy."""
         truncations, first_offset = log.truncations, plan.segment.base_offset
         log.rewrites.is_running = True
         try:

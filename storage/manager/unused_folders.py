@@ -101,8 +101,9 @@ class UnusedFolders:
         self._clock = clock
         self._vfs = vfs
         self._by_key: dict[PartitionKey, UnusedFolder] = {}
-        """All folders that are kept, or released and closed. After `_index_all_folders`, the other
-        unused ones too.
+        """The folders that are kept, or whose released logs are closed.
+
+        After `_index_all_folders`, this has all other unused folders too.
         """
         self._is_indexed = False
         self._released: dict[PartitionKey, Log] = {}
@@ -168,6 +169,9 @@ class UnusedFolders:
             log.writes.run()
 
     def _rename_deleted(self, log: Log, why: str) -> None:
+        """Rename a deleted log's folder, drop its checkpoints, and schedule the removal of its
+        files.
+        """
         path = self._folders.rename(
             log.folder, log.topic, log.partition, names.DELETE_FOLDER_SUFFIX
         )
@@ -184,7 +188,10 @@ class UnusedFolders:
         )
 
     def close_released(self, concerns: Callable[[Log], bool] = lambda _: True) -> None:
-        """Sync and close released logs, and wait for the folders of deleted ones. Blocks."""
+        """Sync and close released logs, and wait until the folders of deleted logs are renamed.
+
+        Only the logs for which `concerns` returns True are handled. Blocks.
+        """
         for log in filter(concerns, [*self._deleted]):
             log.writes.run()
         for log in filter(concerns, [*self._released.values()]):
@@ -228,10 +235,10 @@ class UnusedFolders:
         return unused
 
     def _list_unused_in(self, directory: LogDirectory) -> Iterator[UnusedFolder]:
-        opened = {log.folder for log in (*self._logs.all(), *self._deleted.copy())}
+        open_paths = {log.folder for log in (*self._logs.all(), *self._deleted.copy())}
         for topic, partition in self._folders.list_partitions(directory):
             path = self._folders.path(directory, topic, partition)
-            if path in opened:
+            if path in open_paths:
                 continue
             try:
                 topic_id, read_error = self._topic_id(path), ""
@@ -331,6 +338,7 @@ class UnusedFolders:
         return folder.directory
 
     def note_used(self, key: PartitionKey) -> None:
+        """Forget the unused folder of this partition, because its log is being opened."""
         self._by_key.pop(key, None)
         self._is_synced.pop(key, None)
 
@@ -379,6 +387,10 @@ class UnusedFolders:
     def _change_if_unused(
         self, folder: UnusedFolder, change: Callable[[UnusedFolder], None]
     ) -> None:
+        """Call `change` with the lock held, unless the folder is unreadable, in use again,
+        or gone.
+        """
+
         def apply_if_unchanged(folder: UnusedFolder) -> None:
             if folder.read_error:
                 return
@@ -405,6 +417,7 @@ class UnusedFolders:
         logger.info("%s is not in use: renamed to %s", folder.path, path)
 
     def _forget(self, folder: UnusedFolder) -> None:
+        """Drop all that is recorded about a folder: here, in the checkpoints and in `used-logs`."""
         self.note_used(folder.key)
         self._checkpoints.forget(LogKey(folder.directory.directory_id, *folder.key))
         folder.directory.remove_from_used_logs(folder.key)

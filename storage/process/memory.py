@@ -79,6 +79,7 @@ class MemoryBudget:
         self.free_bytes = UNLIMITED
         """The whole container's free bytes at the last measurement, which also sets `used_bytes`.
         """
+        # Whether the node is short of memory at present.
         self.is_short = False
         self.log_directories = 1
         self.response_bytes_max = UNLIMITED

@@ -71,6 +71,7 @@ def cgroups_of(process: Path = _PROC_SELF_PATH, controller: str = "memory") -> I
 
 @lru_cache(maxsize=2)
 def _cgroups(memberships: str, mount_table: str, controller: str) -> tuple[Cgroup, ...]:
+    """Find a process's cgroup and its parents in the text of its `cgroup` and `mountinfo` files."""
     paths: dict[int, PurePosixPath] = {}
     for names, path in re.findall(r"(?m)^\d+:([^:]*):(.*)$", memberships):
         if not names or controller in names.split(","):

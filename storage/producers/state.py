@@ -57,6 +57,7 @@ _COUNT_STRUCT = Struct(">I")
 _ENDED_TRANSACTION_STRUCT = Struct(">qq")
 
 _batch_metadata = attrgetter("base_sequence", "last_offset_delta", "base_offset", "max_timestamp")
+"""Returns the entry of `Producer.batch_metadata` for a batch header."""
 
 
 @dataclass(slots=True)
@@ -188,13 +189,13 @@ class ProducerState:
         producer = self._producers.get(header.producer_id)
         if producer is None:
             return None
-        first = header.base_sequence
+        first_sequence = header.base_sequence
         if header.producer_epoch < producer.producer_epoch:
             raise _stale_epoch_error(header.producer_id, header.producer_epoch, producer)
-        if first == _NO_VALUE or is_coordinators:
+        if first_sequence == _NO_VALUE or is_coordinators:
             return None
         if header.producer_epoch != producer.producer_epoch:
-            if first != 0:
+            if first_sequence != 0:
                 raise _out_of_order_error(header, "a new producer epoch begins with sequence 0")
             return None
         if producer.transaction_first_offset is not None and not header.is_transactional:
@@ -202,11 +203,11 @@ class ProducerState:
                 ErrorCode.INVALID_TXN_STATE,
                 f"producer {header.producer_id} has an open transaction",
             )
-        if first == (producer.last_sequence + 1) & _SEQUENCE_MAX:
+        if first_sequence == (producer.last_sequence + 1) & _SEQUENCE_MAX:
             return None
         last_sequence = header.last_sequence
         for batch in producer.batches:
-            if batch.first_sequence == first and batch.last_sequence == last_sequence:
+            if batch.first_sequence == first_sequence and batch.last_sequence == last_sequence:
                 return batch
         raise _out_of_order_error(header, f"sequence {producer.last_sequence} was the last")
 
@@ -227,8 +228,8 @@ class ProducerState:
         if producer is None:
             return
         is_open = producer.transaction_first_offset is not None
-        lowest = min(producer.producer_epoch + (is_bumped and is_open), _EPOCH_MAX)
-        if producer_epoch < lowest:
+        lowest_epoch = min(producer.producer_epoch + (is_bumped and is_open), _EPOCH_MAX)
+        if producer_epoch < lowest_epoch:
             raise _stale_epoch_error(producer_id, producer_epoch, producer)
         if coordinator_epoch < producer.coordinator_epoch:
             raise ProtocolError(
@@ -270,11 +271,15 @@ class ProducerState:
             self._note_derived_producer_id(header.producer_id)
 
     def _begin_epoch(self, producer_id: int, producer_epoch: int) -> Producer:
+        """Return the producer with this new epoch and no batches. An unknown producer is added."""
         producer = self._producers.setdefault(producer_id, Producer(producer_epoch, 0))
         producer.producer_epoch, producer.batch_metadata = producer_epoch, ()
         return producer
 
     def _note_derived_producer_id(self, producer_id: int) -> None:
+        """Mark a derived or mirrored id as the most recently active, and drop the oldest beyond the
+        limit.
+        """
         self._derived_and_mirrored_ids[producer_id] = None
         self._derived_and_mirrored_ids.move_to_end(producer_id)
         if len(self._derived_and_mirrored_ids) > DERIVED_PRODUCERS_MAX:
@@ -309,12 +314,12 @@ class ProducerState:
         return first_offset
 
     def _note_ended_transaction(self, first_offset: int, marker_offset: int) -> None:
-        decided = self._ended_transactions
+        ended = self._ended_transactions
         # Drop the entries that began after this transaction. They also ended before it, so none of
         # them can ever be the oldest undecided transaction.
-        while decided and decided[-1][0] > first_offset:
-            decided.pop()
-        decided.append((first_offset, marker_offset))
+        while ended and ended[-1][0] > first_offset:
+            ended.pop()
+        ended.append((first_offset, marker_offset))
 
     def open_producers(self) -> dict[int, Producer]:
         """Return the producers that have an open transaction, by id."""
@@ -338,19 +343,19 @@ class ProducerState:
         """
         if not self.has_transactions:
             return None
-        if decided := self._ended_transactions:
+        if ended := self._ended_transactions:
             self.forget_decided(high_watermark)
-        oldest = self.first_open_offset()
-        if decided and (oldest is None or decided[0][0] < oldest):
-            return decided[0][0]
-        return oldest
+        oldest_open_offset = self.first_open_offset()
+        if ended and (oldest_open_offset is None or ended[0][0] < oldest_open_offset):
+            return ended[0][0]
+        return oldest_open_offset
 
     def forget_decided(self, high_watermark: int) -> None:
         """Forget the transactions whose markers are below `high_watermark`."""
-        decided = self._ended_transactions
-        while decided and decided[0][1] < high_watermark:
-            decided.popleft()
-        self.has_transactions = bool(decided or self._open)
+        ended = self._ended_transactions
+        while ended and ended[0][1] < high_watermark:
+            ended.popleft()
+        self.has_transactions = bool(ended or self._open)
 
     def expire(self, now_seen_ms: int, expiration_ms: int) -> int:
         """Forget producers that were not seen for `expiration_ms`. Returns how many.

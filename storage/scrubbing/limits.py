@@ -48,13 +48,17 @@ class CpuLimit:
         self._is_idle = False
 
     def spend(self, cpu_ms: float) -> None:
+        """Charge the CPU time of one job in a thread, and the event loop's overhead for it."""
         self.spent_ms += cpu_ms + JOB_OVERHEAD_MS
         self._credit_ms -= cpu_ms + JOB_OVERHEAD_MS
 
     def pause_ms(
         self, now_ms: int, process_ms: float, *, is_requested: bool, is_late: bool
     ) -> float:
-        """Return how long to wait before asking again, or 0 if the next piece may begin."""
+        """Return how long to wait before asking again, or 0 if the next piece may begin.
+
+        `process_ms` is the CPU time that the whole process has used so far.
+        """
         began_ms, others_before_ms = self._window
         if now_ms - began_ms >= LOAD_WINDOW_MS:
             others_ms = process_ms - self.spent_ms
@@ -75,8 +79,8 @@ def next_piece_bytes(piece_bytes: int, read_bytes: int, cpu_ms: float, rate: int
 
     A piece takes about `PIECE_CPU_MS` of CPU, and at most one second at `rate` bytes per second.
     """
-    wanted = int(read_bytes * PIECE_CPU_MS / cpu_ms) if cpu_ms > 0 else PIECE_BYTES_MAX
-    return max(PIECE_BYTES_MIN, min(wanted, 4 * piece_bytes, rate, PIECE_BYTES_MAX))
+    wanted_bytes = int(read_bytes * PIECE_CPU_MS / cpu_ms) if cpu_ms > 0 else PIECE_BYTES_MAX
+    return max(PIECE_BYTES_MIN, min(wanted_bytes, 4 * piece_bytes, rate, PIECE_BYTES_MAX))
 
 
 def scheduled_rate(total_bytes: int, interval_ms: int, rate_max: int) -> int:

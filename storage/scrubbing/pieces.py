@@ -24,6 +24,7 @@ from storage.segments.segment import Segment
 from storage.vfs import VfsFile, read_uncached
 
 CACHED_RANGE_BYTES_MAX: Final = 4 << 20
+"""The largest damaged range that is repaired from the page cache."""
 
 ThreadRunner: TypeAlias = Callable[[Callable[[], Any]], Awaitable[Any]]
 
@@ -46,16 +47,16 @@ async def scrub_piece(
     Raises KAFKA_STORAGE_ERROR.
     """
     damage_count = log.directory.damage_count
-    reads: list[int] = []
+    read_sizes: list[int] = []
 
     def reopen(file: VfsFile) -> VfsFile:
-        return cast(VfsFile, _UncachedFile(file, piece_bytes, reads))
+        return cast(VfsFile, _UncachedFile(file, piece_bytes, read_sizes))
 
     next_offset, size = await check_piece(log, offset, piece_bytes, reopen, in_thread)
     if log.directory.damage_count > damage_count:
         await _repair_from_cache(log, offset, next_offset)
         await asyncio.to_thread(log.flush)  # saves a rebuilt index before the pass ends
-    return ScrubbedPiece(next_offset, size, sum(reads))
+    return ScrubbedPiece(next_offset, size, sum(read_sizes))
 
 
 async def scrub_folder(log: Log, is_ours: Callable[[], bool], in_thread: ThreadRunner) -> list[str]:
@@ -120,8 +121,8 @@ class _UncachedFile:
         if not 0 <= position - self._position <= len(self._data) - size:
             # A later or a large read, such as one of whole checksum blocks, needs no read-ahead.
             is_whole = self._data or size > self._piece_bytes * 3 // 4
-            wanted = size if is_whole else max(size, self._piece_bytes * 5 // 4)
-            self._position, self._data = position, read_uncached(self._file, wanted, position)
+            read_size = size if is_whole else max(size, self._piece_bytes * 5 // 4)
+            self._position, self._data = position, read_uncached(self._file, read_size, position)
             self._sizes.append(len(self._data))
         start = position - self._position
         return self._data[start : start + size]

@@ -53,7 +53,9 @@ OVERDUE_GRACE_MS: Final = 600_000
 After a long downtime or a jump of the clock, this gives a small pass the time to finish first.
 """
 PASSES_MAX: Final = 16
+"""The most passes that may run in one directory at a time."""
 ATTEMPTS_MAX: Final = 5
+"""After this many failures in a row, a pass skips the log."""
 STALLED_READS_MAX: Final = 100
 RETRY_MS: Final = 1_000
 EMPTY_PIECE_PAUSE_MS: Final = 10
@@ -142,6 +144,7 @@ class Scrubber:
         self._change_all_states(lambda state: state.stop(self.interval_ms))
 
     def reset_count(self) -> None:
+        """Forget the damage counts and the reported losses, for `ottla scrub reset-count`."""
         self._change_all_states(lambda state: state.damage.clear())
         for scrub in self.directories:
             scrub.directory.losses.clear()
@@ -235,6 +238,7 @@ class DirectoryScrub:
         return state
 
     def running(self) -> list[ScrubPass]:
+        """Return the passes that are in progress in this directory."""
         return [] if self.directory.offline else self._state.running()
 
     def total_bytes(self, walk: ScrubPass) -> int:
@@ -282,6 +286,7 @@ class DirectoryScrub:
                 await self._pause(min(self._scrubber.interval_ms or TICK_MS, TICK_MS))
 
     async def _load(self) -> None:
+        """Load the saved state, and keep the passes that were requested before it was loaded."""
         timestamp_ms = self._clock.timestamp_ms()
         state = await asyncio.to_thread(load_state, self._logs.vfs, self._path, timestamp_ms)
         if state.scrubbed_ms is None and not any(
@@ -325,6 +330,7 @@ class DirectoryScrub:
         return [log for log in self._logs.logs() if log.directory is self.directory]
 
     def _plan(self, scrub_pass: ScrubPass) -> _PassPlan:
+        """Return the pass's plan. A new plan begins at the log where the pass has stopped."""
         for plan in self._plans:
             if plan.walk is scrub_pass:
                 return plan
@@ -364,12 +370,14 @@ class DirectoryScrub:
         return False
 
     async def _pause(self, pause_ms: float) -> None:
+        """Wait for `pause_ms`, or until the state changes."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(pause_ms / 1000):
                 await self.changed.wait()
 
     async def _in_thread(self, job: Callable[[], T]) -> T:
         """Run `job`, and charge its CPU time to the limit."""
+        # Without a CPU clock, `float()` always returns 0.
         cpu_clock = float if self._scrubber.cpu is None else self._scrubber.cpu.thread_time
 
         def measured() -> T:
@@ -471,6 +479,7 @@ class DirectoryScrub:
         return True
 
     def _may_write_log(self, log: Log) -> bool:
+        """Whether the log is still open, and its directory still has its path. Blocks."""
         return (
             not self._is_directory_replaced()
             and self._logs.get_log(log.topic_id, log.partition) is log

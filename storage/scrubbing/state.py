@@ -64,6 +64,7 @@ class ScrubState:
     scrubbed_ms: int | None = None
     """When the last complete pass began."""
     finished_ms: int | None = None
+    """When the last complete pass ended."""
     error: str = ""
     """Why a pass left something out. Only a pass over everything clears it."""
     was_stopped: bool = False
@@ -74,6 +75,9 @@ class ScrubState:
     """[day, number of damaged places], for the last DAMAGE_WINDOW_DAYS."""
 
     def advance(self, timestamp_ms: int, elapsed_ms: int = 0) -> None:
+        """Move `time_ms` forward, and forget the damage counts of days that have left
+        the window.
+        """
         self.time_ms += max(timestamp_ms - self.timestamp_ms, elapsed_ms)
         self.timestamp_ms = timestamp_ms
         while self.damage and self.damage[0][0] < self.time_ms // DAY_MS - DAMAGE_WINDOW_DAYS:
@@ -142,6 +146,7 @@ class ScrubState:
         return sum(count for _, count in self.damage)
 
     def disk_problems(self, folder: str, reset_step: Step) -> list[Problem]:
+        """Return a problem if so much damage was found that the disk seems to be failing."""
         if self.damage_count < DAMAGE_COUNT_ALERT:
             return []
         cause = (

@@ -55,6 +55,7 @@ class BlockChecksums:
     __slots__ = ("_cells",)
 
     def __init__(self, base_offset: int) -> None:
+        # The fields of all boundaries, one after the other.
         self._cells = array("q", BlockBoundary(0, base_offset, 0, -1))
 
     def __len__(self) -> int:
@@ -109,6 +110,7 @@ class BlockChecksums:
         return None if first is None or first.position >= last.position else (first, last)
 
     def _floor(self, value: int, column: int = _POSITION_COLUMN) -> int:
+        """Return the number of the last boundary whose `column` is at most `value`."""
         cells = range(column, len(self._cells), _INTEGERS_PER_BOUNDARY)
         return bisect_right(cells, value, key=self._cells.__getitem__) - 1
 
@@ -140,8 +142,12 @@ class BlockChecksums:
             stored._cells = array("q", body)
             if sys.byteorder == "big":
                 stored._cells.byteswap()
-            found = stored.floor(end.position)
-            if (found.position, found.offset, found.crc) == (end.position, end.offset, end.crc):
+            stored_end = stored.floor(end.position)
+            if (stored_end.position, stored_end.offset, stored_end.crc) == (
+                end.position,
+                end.offset,
+                end.crc,
+            ):
                 blocks.add_from(stored, end.position)
         if blocks.last.position < end.position:
             blocks.add(end)

@@ -48,6 +48,7 @@ from storage.segments.scan import LARGE_READ_BYTES, read_pages
 from storage.vfs import VfsFile
 
 TRANSACTION_MARKER_BYTES: Final = 78
+"""The size of a batch that commits or aborts a transaction."""
 BATCH_BYTES_DEFAULT: Final = (1 << 20) + LENGTH_OVERHEAD
 CHUNK_BYTES: Final = 1 << 20
 _MISDIRECTED_WRITE_BYTES_MAX: Final = 16 << 10
@@ -74,6 +75,7 @@ class Damage:
     """The number of damaged bytes, or 0 if the file lacks them."""
     reason: str
     may_hold_marker: bool = True
+    """Whether the range may have contained the commit or abort marker of a transaction."""
 
     @property
     def next_offset(self) -> int:
@@ -120,13 +122,14 @@ class EpochSpan(NamedTuple):
 
 def epoch_span(epochs: Epochs, offset: int) -> EpochSpan:
     """Return the leader epoch of `offset`, and where that epoch ends."""
-    begun = bisect_right(epochs, offset, key=_get_epoch_start_offset)
-    leader_epoch, _ = epochs[begun - 1] if begun else (None, 0)
-    _, end_offset = epochs[begun] if begun < len(epochs) else (None, _OFFSET_MAX)
+    begun_count = bisect_right(epochs, offset, key=_get_epoch_start_offset)
+    leader_epoch, _ = epochs[begun_count - 1] if begun_count else (None, 0)
+    _, end_offset = epochs[begun_count] if begun_count < len(epochs) else (None, _OFFSET_MAX)
     return EpochSpan(leader_epoch, end_offset)
 
 
 def fits_epochs(epochs: Epochs, leader_epoch: int, base_offset: int) -> bool:
+    """Whether a batch's leader epoch agrees with `epochs`. An unknown epoch agrees with any."""
     return leader_epoch == -1 or epoch_span(epochs, base_offset).leader_epoch in (
         None,
         leader_epoch,
@@ -170,6 +173,7 @@ class BatchWalker:
         self.base_offset = base_offset
         self.end_offset = end_offset
         self.known = known
+        # A caller on the event loop sets a pace that lets long reads pause.
         self.pace: Pace = NEVER_PAUSING_PACE
         self.indexed: Callable[[int], OffsetEntry | None] = lambda _: None
         """Returns the offset index's last entry at or before a position (`floor_position`)."""
@@ -185,6 +189,7 @@ class BatchWalker:
         self._compacts = compacts
         self._batch_bytes_max = max(batch_bytes_max, BATCH_BYTES_DEFAULT)
         self._window_bytes = window_bytes
+        # The *window* is the read buffer, which begins at this position in the file.
         self._window, self._window_start = memoryview(b""), 0
         # The read buffer, if it contained the whole batch that was checked last.
         self._checked_window: memoryview | None = None
@@ -217,9 +222,14 @@ class BatchWalker:
         if end_offset is None:
             end_offset = self.base_offset + RELATIVE_OFFSET_MAX + 1
         unpack = HEADER.unpack_from
-        for known in (*(damage for damage in self.known if damage.end_offset > offset), None):
-            limit = self._position_limit = known.position if known else self.size
-            offset_limit = self._offset_limit = known.base_offset if known else end_offset
+        for known_damage in (
+            *(damage for damage in self.known if damage.end_offset > offset),
+            None,
+        ):
+            limit = self._position_limit = known_damage.position if known_damage else self.size
+            offset_limit = self._offset_limit = (
+                known_damage.base_offset if known_damage else end_offset
+            )
             expected_epoch, epoch_end = None, 0
             while offset < offset_limit and (position < limit or self.end_offset is not None):
                 # Fast path: the batch is in the read buffer, has the expected offset, and has the
@@ -241,23 +251,28 @@ class BatchWalker:
                         position, offset = position + size, next_offset
                         continue
                 self._checked_window = None
-                found = self._check_batch(position, offset, leader_epoch, is_quick=is_quick)
-                if isinstance(found, BatchHeader):
-                    expected_epoch = found.leader_epoch
-                    span = epoch_span(self._epochs, found.base_offset)
+                outcome = self._check_batch(position, offset, leader_epoch, is_quick=is_quick)
+                if isinstance(outcome, BatchHeader):
+                    expected_epoch = outcome.leader_epoch
+                    span = epoch_span(self._epochs, outcome.base_offset)
                     epoch_end = min(offset_limit, span.end_offset)
                     leader_epoch = None if leader_epoch is None else expected_epoch
-                    item: BatchHeader | Damage = found
+                    item: BatchHeader | Damage = outcome
                 else:
-                    reason = f"the batch at byte {position} of {final_path(self.file.path)} {found}"
+                    reason = (
+                        f"the batch at byte {position} of {final_path(self.file.path)} {outcome}"
+                    )
                     if not resolves:
                         raise SuspectedDamage(reason, offset)
                     item = self._measure_damage(position, offset, leader_epoch, reason)
                 yield position, item
                 position, offset = position + item.size, item.next_offset
-            if known:
-                yield known.position, known
-                position, offset = known.position + known.size, known.end_offset
+            if known_damage:
+                yield known_damage.position, known_damage
+                position, offset = (
+                    known_damage.position + known_damage.size,
+                    known_damage.end_offset,
+                )
 
     def read(self, position: int, size: int) -> memoryview:
         """Return these bytes, or fewer if the file ends."""
@@ -265,8 +280,10 @@ class BatchWalker:
         if size <= 0 or position < 0:
             return memoryview(b"")
         if start < 0 or start + size > len(self._window):
-            wanted = min(max(size, self._window_bytes), self.size - position)
-            data = read_bytes(partial(read_pages, self.file, wanted, position), wanted, self.pace)
+            read_size = min(max(size, self._window_bytes), self.size - position)
+            data = read_bytes(
+                partial(read_pages, self.file, read_size, position), read_size, self.pace
+            )
             self._window, self._window_start, start = memoryview(data), position, 0
         return self._window[start : start + size]
 
@@ -302,6 +319,7 @@ class BatchWalker:
         return header
 
     def crc_of(self, start: int, end: int, crc: int = 0) -> int:
+        """Return the CRC-32C of the file's bytes [`start`, `end`), continued from `crc`."""
         self._summed_bytes += end - start
         for position in range(start, end, CHUNK_BYTES):
             crc = crc32c(self.read(position, min(CHUNK_BYTES, end - position)), crc)
@@ -310,10 +328,17 @@ class BatchWalker:
     # Checking one batch
 
     def _header_at(self, position: int) -> BatchHeader | None:
+        """Return the header at `position` if its magic and size are plausible.
+
+        The CRC is not checked.
+        """
         header = self.unchecked_header_at(position) if position < self._position_limit else None
         return header if header and header.magic == MAGIC and header.size >= HEADER_SIZE else None
 
     def _offset_at(self, position: int) -> int | None:
+        """Return the base offset that the bytes at `position` claim, or None if they are
+        no header.
+        """
         if position == self._position_limit:
             return self._offset_limit
         return header.base_offset if (header := self._header_at(position)) else None
@@ -340,8 +365,10 @@ class BatchWalker:
         ):
             return f"claims offsets {header.base_offset} to {header.last_offset}; {offset} was next"
         if header.base_offset > offset and end == self.size and leader_epoch is None:
-            wanted = (self.end_offset or header.next_offset) - header.last_offset_delta - 1
-            if (wanted ^ header.base_offset).bit_count() == 1:
+            expected_base_offset = (
+                (self.end_offset or header.next_offset) - header.last_offset_delta - 1
+            )
+            if (expected_base_offset ^ header.base_offset).bit_count() == 1:
                 return "is the last one, but does not end where its segment ends"
         if not fits_epochs(self._epochs, header.leader_epoch, header.base_offset) or (
             leader_epoch is not None and not self._is_plausible_epoch(end, header, leader_epoch)
@@ -389,12 +416,18 @@ class BatchWalker:
     def _offsets_go_backwards(
         self, position: int, previous: BatchHeader, header: BatchHeader
     ) -> bool:
+        """Whether `header` begins below the end of `previous`, and the batch after it confirms
+        that.
+        """
         return (
             header.base_offset < previous.next_offset
             and self._offset_at(position + header.size) == header.next_offset
         )
 
     def _is_plausible_epoch(self, end: int, header: BatchHeader, previous_epoch: int) -> bool:
+        """Whether the batch's leader epoch fits the previous epoch and the batches from byte `end`
+        on.
+        """
         if header.leader_epoch <= previous_epoch:
             return header.leader_epoch == previous_epoch
         # The epoch rises, and the next batches may be damaged too. Accept the new epoch if that
@@ -404,14 +437,15 @@ class BatchWalker:
             later_epochs.append(leader_epoch)
             if later_epochs == [claimed, claimed]:
                 return True
-        lead = (
+        advantage = (
             1
             + _longest_nondecreasing_length(later_epochs, claimed)
             - _longest_nondecreasing_length(later_epochs, previous_epoch)
         )
-        return lead > 0 or (lead == 0 and claimed in later_epochs)
+        return advantage > 0 or (advantage == 0 and claimed in later_epochs)
 
     def _epochs_from(self, position: int) -> Iterator[int]:
+        """Yield the leader epochs that the batches from `position` on claim."""
         while position < self._position_limit and (header := self.unchecked_header_at(position)):
             size = self.size_at(position)
             if size is None and self._header_at(position) is None:
@@ -442,12 +476,16 @@ class BatchWalker:
         return header.size if is_framed else None
 
     def _is_boundary(self, position: int) -> bool:
+        """Whether a batch seems to begin at `position`, or the readable part of the file ends
+        there.
+        """
         is_torn = self.end_offset is None and 0 < self.size - position < HEADER_SIZE
         return is_torn or self._offset_at(position) is not None
 
     def _measure_damage(
         self, start: int, offset: int, leader_epoch: int | None, reason: str
     ) -> Damage:
+        """Return the damaged range that begins at the byte `start` and at `offset`."""
         position, may_hold_marker = start, start >= self._position_limit
         next_header: BatchHeader | None = None
         counted_offset = offset
@@ -463,16 +501,16 @@ class BatchWalker:
             position += size
             counted_offset += max(header.last_offset_delta, 0) + 1
             lowest = counted_offset if self._offset_at(position) == counted_offset else offset + 1
-            found = self._check_batch(position, lowest, leader_epoch)
+            outcome = self._check_batch(position, lowest, leader_epoch)
             # If two batches overlap, either may be the wrong one.
-            if isinstance(found, BatchHeader) and (
-                found.base_offset >= header.next_offset
-                or self._offset_at(position + found.size) == found.next_offset
-                or (found.base_offset == counted_offset and not self._compacts)
+            if isinstance(outcome, BatchHeader) and (
+                outcome.base_offset >= header.next_offset
+                or self._offset_at(position + outcome.size) == outcome.next_offset
+                or (outcome.base_offset == counted_offset and not self._compacts)
                 or not offset <= header.base_offset < header.next_offset <= self._offset_limit
                 or not self._crc_matches(position - size, size, header.crc)
             ):
-                next_header = found
+                next_header = outcome
         end_offset = offset if self.end_offset is None else self._offset_limit
         end_offset = next_header.base_offset if next_header else end_offset
         return Damage(offset, end_offset, start, position - start, reason, may_hold_marker)
@@ -501,12 +539,12 @@ class BatchWalker:
                 continue
             position += match.start() - MAGIC_POSITION
             if self._summed_bytes <= summed_max + 8 * (position - start):
-                found = self._check_batch(position, offset, leader_epoch)
-                if isinstance(found, BatchHeader):
-                    if (last := self._last_embedded_batch(position, found)) is not None:
+                outcome = self._check_batch(position, offset, leader_epoch)
+                if isinstance(outcome, BatchHeader):
+                    if (last := self._last_embedded_batch(position, outcome)) is not None:
                         position = last
                     elif torn is None or self._crc_matches(start, position - start, torn.crc):
-                        return position, found
+                        return position, outcome
                     else:
                         break
             position += 1
@@ -517,8 +555,8 @@ class BatchWalker:
 
         Returns the position of the last one if they may, and None if they are batches of the log.
         """
-        reach, is_continued = position + self._batch_bytes_max, True
-        while position <= reach:
+        position_max, is_continued = position + self._batch_bytes_max, True
+        while position <= position_max:
             with contextlib.suppress(DecodeError):
                 if self.indexed(position) == (header.last_offset, position):
                     return None

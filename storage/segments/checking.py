@@ -58,6 +58,7 @@ class CheckedSlice(LogSlice):
 
     @property
     def is_fresh(self) -> bool:
+        """Whether the check is so recent that the batches may be sent without another."""
         return _now_ms(self) - self._checked_ms <= UNCHECKED_AFTER_APPEND_MS
 
     @property
@@ -148,6 +149,7 @@ class SliceCheck:
         return self.add(read_pages(file, self.piece_bytes, position))
 
     def _check_file(self) -> None:
+        """Before the first piece, let the slice check its file."""
         if not self.checked_bytes:
             self._slice.check_file()
 

@@ -106,13 +106,15 @@ class RunningChecksums:
             for _, header in iter_headers(run.batches):
                 self.add(header, b"")
             return
-        batches, start, added = run.batches, self.size, 0
+        batches, start, added_bytes = run.batches, self.size, 0
         first, size = read_header(batches), len(batches)
         for position, end, _, max_timestamp, _ in run.marks:
             if start + end >= self._block_end or end == size:
-                self.digest = checksum(batches[added:end], self.digest)
-                self._advance(end - added, first, read_header(batches, position), max_timestamp)
-                added = end
+                self.digest = checksum(batches[added_bytes:end], self.digest)
+                self._advance(
+                    end - added_bytes, first, read_header(batches, position), max_timestamp
+                )
+                added_bytes = end
 
     def add_blocks(self, data: memoryview, known: BlockChecksums) -> bool:
         """Add the next bytes, which end at a boundary of `known`.
@@ -129,6 +131,9 @@ class RunningChecksums:
         return True
 
     def _advance(self, size: int, first: BatchHeader, last: BatchHeader, timestamp: int) -> None:
+        """Count `size` more bytes, whose first and last batch are given, and end the block if it is
+        full.
+        """
         if not self.size:
             self._first_crc = first.crc
         self.size += size
@@ -249,6 +254,7 @@ class SegmentChecksums:
         return is_one_block or _read_file(self._files.vfs, path, reopen) == blocks.encode()
 
     def save_again(self) -> None:
+        """Make the next `save` write the file, even if it was already saved."""
         self._saved = None
 
     def release(self) -> None:
@@ -261,6 +267,7 @@ class SegmentChecksums:
                 self._sums = self._saved = None
 
     def _is_saved(self, sums: RunningChecksums) -> bool:
+        """Whether the file has all blocks, or the segment is too small to need a file."""
         is_one_block = sums.size <= BLOCK_BYTES
         return is_one_block or self._saved == (sums.blocks, len(sums.blocks or ()))
 
@@ -277,6 +284,7 @@ def load_blocks(
 
 
 def has_lost_blocks(blocks: BlockChecksums) -> bool:
+    """Whether more than one block's worth of the segment's bytes has lost its boundaries."""
     return blocks.bytes_without_boundaries > BLOCK_BYTES
 
 

@@ -97,13 +97,14 @@ class CutFileWriter:
         is_torn = suffix == names.TORN_SUFFIX
         self.files.append(CutFile(path, size, self._timestamp_ms, is_torn))
         same_kind = [file for file in self.files if file.is_torn == is_torn]
-        newest = sorted({file.timestamp_ms for file in same_kind})[-CUT_EVENTS_KEPT:]
-        for old in (file for file in same_kind if file.timestamp_ms not in newest):
+        kept_timestamps = sorted({file.timestamp_ms for file in same_kind})[-CUT_EVENTS_KEPT:]
+        for old in (file for file in same_kind if file.timestamp_ms not in kept_timestamps):
             logger.warning("removing %s: a log keeps %d such copies", old.path, CUT_EVENTS_KEPT)
             self._vfs.unlink(old.path)
             self.files.remove(old)
 
     def _path(self, offset: int, suffix: str) -> str:
+        """Return an unused path. If the name is taken, zeros are put before the offset."""
         path = os.path.join(self._folder, f"{self._timestamp_ms}-{offset}")
         while self._vfs.exists(path + suffix):
             path = "-0".join(path.rsplit("-", 1))
