@@ -4,6 +4,8 @@ With TLS between nodes, a certificate of the cluster's authority proves that the
 the cluster. The DNS name ``node-ID`` in it proves which node the caller is. `ottla certs` writes
 this name. The certificates of another authority may lack it, unless
 `internal.ssl.node.name.required` is true, which is the default in new clusters.
+
+A *fault* is a text that says why a caller is refused.
 """
 
 from __future__ import annotations
@@ -69,6 +71,7 @@ def has_node_name(names: Collection[str]) -> bool:
 
 def certificate_fault(names: Collection[str], node_id: int, *, name_required: bool) -> str | None:
     """Return why a certificate with these names may not act as the node, or None if it may."""
+    # This is the DNS name `node-ID`.
     expected = identity(node_id)
     if expected in names:
         return None
@@ -129,11 +132,11 @@ class RefusalLog:
         now = self._now_seconds()
         with self._lock:
             recent = {
-                warned_fault: at
-                for warned_fault, at in self._warned.items()
-                if now - at < WARNING_INTERVAL_SECONDS
+                warned_fault: warned_seconds
+                for warned_fault, warned_seconds in self._warned.items()
+                if now - warned_seconds < WARNING_INTERVAL_SECONDS
             }
-            silent = fault in recent or len(recent) >= WARNINGS_MAX
-            self._warned = recent if silent else recent | {fault: now}
-        if not silent:
+            is_suppressed = fault in recent or len(recent) >= WARNINGS_MAX
+            self._warned = recent if is_suppressed else recent | {fault: now}
+        if not is_suppressed:
             self._logger.warning("a call from %s is refused: %s", caller, fault)

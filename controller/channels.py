@@ -1,9 +1,10 @@
 """The gRPC options of every channel between nodes.
 
-Brokers call controllers and other brokers, voters call voters. Every channel must work over long
-distances, after a firewall has forgotten its connection, behind a name whose address changes, and
-on a machine with a proxy for the internet. The comments describe what an option does in gRPC 1.85,
-according to its source, because several names are misleading.
+Brokers call controllers and other brokers. Voters (the controllers in the Raft quorum) call each
+other. Every channel must work over long distances, after a firewall has forgotten its connection,
+behind a name whose address changes, and on a machine with a proxy for the internet. The comments
+describe what an option does in gRPC 1.85, according to its source, because several names are
+misleading.
 """
 
 from __future__ import annotations

@@ -151,6 +151,7 @@ class MetadataImage:
 
     def _apply_queued_events(self) -> None:
         for _ in range(EVENTS_PER_LOOP_ITERATION):
+            # A step that yields leaves its event unfinished until the loop's next iteration.
             if next(self._events[0], "done") is None:
                 break
             self._events.popleft()
@@ -168,6 +169,7 @@ class MetadataImage:
         epochs: list[int] = []
         old_leaders: set[int] = set()
 
+        # Called for each record, to collect what the listeners must learn afterwards.
         def note(record: Record, before: ClusterState) -> None:
             if isinstance(record, BrokerRegistration | BrokerUnregistered):
                 brokers.append(record)
@@ -260,6 +262,7 @@ class MetadataImage:
 
 
 def _replaced_leaders(record: PartitionsChanged, before: ClusterState) -> Iterator[int]:
+    """Yield the former leader of each partition whose leader the record changes."""
     for partition in record.partitions:
         old = before.partition(record.topic_id, partition.index)
         if old is not None and old.leader_id is not None and old.leader_id != partition.leader_id:

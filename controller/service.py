@@ -189,6 +189,8 @@ class ControllerService(control_pb2_grpc.ControlServicer):
     async def Locate(  # noqa: N802
         self, request: pb.LocateRequest, context: object
     ) -> pb.LocateResponse:
+        # From this level on, the active controller resigns in favor of a voter that more brokers
+        # reach. Each controller therefore records which brokers ask it (active/succession.py).
         has_successors = finalized_level(self.image.state) >= Level.SUCCESSORS
         if has_successors and self._is_from_broker(request, cast(Caller, context)):
             self.active.searches.note(request.broker_id, self._clock.now_ms())
@@ -205,6 +207,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             controller_epoch=controller_epoch or 0,
             leader_id=self.active.leader_id,
             controllers=self._voters.controllers(),
+            # The padding detects a network path that loses large packets (channels.py).
             padding=MTU_PROBE_PADDING if has_successors and controller_epoch is not None else b"",
         )
 
@@ -277,6 +280,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         """Run a call of the mover. Returns once the live brokers have applied the changes that the
         result reports.
         """
+        # Import the module in a thread, so that the import does not block the event loop.
         await compute_in_thread(partial(import_module, "controller.mover.calls"))
         from controller.mover.calls import call_mover
 
@@ -314,6 +318,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         )
 
     async def _execute(self, request: pb.ExecuteRequest) -> pb.ExecuteResponse:
+        """Check and complete a broker's command, propose it, and return its result."""
         command = request.command
         controller_epoch = self.active.check_caller(request.cluster_id, command.controller_epoch)
         kind = command.WhichOneof("kind")
@@ -340,6 +345,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             await self._streams.wait_applied(
                 offset, min(timeout_ms, self._settings.broker_apply_wait_ms)
             )
+        # A change of an account reports the brokers that may not have applied it yet.
         unconfirmed = (
             self._streams.unconfirmed_broker_ids(offset) if kind == "alter_account" else []
         )
@@ -370,14 +376,14 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         nodes support. Raises INVALID_UPDATE_VERSION with the nodes that do not.
         """
         current_level = finalized_level(self.image.state)
-        wanted = [
+        requested_levels = [
             update.level for update in command.updates if update.name == METADATA_VERSION_FEATURE
         ]
-        if not wanted or not current_level < max(wanted) <= Level.LATEST:
+        if not requested_levels or not current_level < max(requested_levels) <= Level.LATEST:
             return False  # An out-of-range level is rejected when the command is applied.
         sessions = {session.broker_id: session.software for session in self.sessions.all()}
         fault = finalize_fault(
-            max(wanted), self._voter_levels(), self.image.state.brokers, sessions
+            max(requested_levels), self._voter_levels(), self.image.state.brokers, sessions
         )
         if fault is not None:
             raise ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, fault)

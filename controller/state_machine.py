@@ -106,15 +106,17 @@ class EventBridge:
 
 class MetadataStateMachine:
     """The StateMachine of the metadata log. All methods are called on the quorum's thread.
-    Without `crossing`, the changes are not passed on.
+    `crossing` carries the changes to the event loop. If it is None, they are not passed on.
     """
 
     def __init__(self, crossing: EventBridge | None = None) -> None:
         self._event_bridge = crossing
         self._state = ClusterState()
         self._offset = 0
+        # The Raft log must be purged up to this index, because it contains a discarded secret.
         self.purge_index = 0
 
+    # Inside this call, the helpers that pause long loops for other tasks must not pause.
     @no_pauses
     def apply(self, index: int, term: int, command: bytes) -> bytes:
         """Decide `command` and apply its records. Returns the encoded Result."""
@@ -139,6 +141,9 @@ class MetadataStateMachine:
         return decision.result.SerializeToString()
 
     def _link_secrets(self) -> set[str]:
+        """Return the passwords, tokens and keys of all mirror links, which copy topics from other
+        clusters.
+        """
         links = self._state.mirror_links.values()
         return {secret for link in links for secret in _secrets_of(link.security)}
 

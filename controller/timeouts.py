@@ -51,6 +51,7 @@ class PeerDelayEstimator:
         )
 
     def _weight(self, now_ms: float) -> float:
+        """Return the factor by which the recorded delays have decayed since the last `note`."""
         return float(0.5 ** ((now_ms - self._noted_at_ms) / HALF_LIFE_MS))
 
 

@@ -101,13 +101,18 @@ class ActiveController:
         `voter_levels` returns the highest `metadata.version` that each voter supports, or None for
         a voter that has not contacted this node. If this node creates the cluster, the cluster
         begins with `first_users`.
+
+        `image` is this node's copy of the metadata. `refuses` and `responds` dial a broker's port,
+        and return whether it refuses the connection, or whether a process serves it (fencing.py).
         """
         self.controller_epoch: int | None = None
         self.changed = Signal()
         """Fires when this node becomes the active controller, and when it stops being it."""
         self.confirmations = confirmations.Confirmations(settings.lease_ms)
+        # The brokers that lack a working session, and keep asking which controller is active.
         self.searches = SearchingBrokers()
         self._succession = SuccessorChooser(patience_ms=settings.lease_ms // 2)
+        # None if the metadata log cannot pass the leadership to another voter.
         self._voter = log if isinstance(log, ResigningVoter) else None
         self._is_resigning = False
         self._log = log
@@ -149,7 +154,9 @@ class ActiveController:
         )
 
     def check_caller(self, cluster_id: str, controller_epoch: int) -> int:
-        """Return the controller epoch. Raises NOT_CONTROLLER or INCONSISTENT_CLUSTER_ID."""
+        """Check the cluster id and the controller epoch that a caller sent, and return this
+        controller's epoch. Raises NOT_CONTROLLER or INCONSISTENT_CLUSTER_ID.
+        """
         own_epoch = self.controller_epoch
         if own_epoch is None or own_epoch < controller_epoch:
             raise self.not_controller_error()
@@ -247,6 +254,7 @@ class ActiveController:
             default_min_insync_replicas=self._settings.min_insync_replicas,
             default_unclean_leader_election=self._settings.unclean_leader_election,
         )
+        # A level is a value of `metadata.version`. The finalized level is the cluster's.
         if finalized_level(self._image.state) >= Level.KEPT_MIN_ISR:
             command.keeps_min_insync_replicas = self._settings.keeps_min_insync_replicas
         if not self._image.state.cluster_id:
@@ -257,8 +265,9 @@ class ActiveController:
         return pb.Command(controller_epoch=term, activate_controller=command)
 
     def _level_of_new_cluster(self) -> int:
-        known = [level for level in self._voter_levels().values() if level is not None]
-        return min([Level.LATEST, *known])
+        """Return the highest `metadata.version` that all voters with a known release support."""
+        known_levels = [level for level in self._voter_levels().values() if level is not None]
+        return min([Level.LATEST, *known_levels])
 
     def _cannot_store_first_users(self) -> bool:
         """Return whether a new cluster must be created with users, but a voter runs a release that
@@ -274,6 +283,7 @@ class ActiveController:
         return self._leadership.is_self and self._leadership.term == term and not self._is_stuck
 
     def _become_active(self, term: int, predecessor_id: int | None) -> None:
+        """Start to act as the active controller: give each unfenced broker a lease, and dial it."""
         logger.info("active controller, epoch %d", term)
         self.controller_epoch = term
         now_ms = self._clock.now_ms()
@@ -281,16 +291,17 @@ class ActiveController:
             self.confirmations.on_active(self._image.state.brokers, now_ms)
         handovers = self.confirmations.waiting_handovers(now_ms)
         self._succession.restart()
-        was_asked = self._voter is not None and self._voter.was_asked_to_lead(term)
+        was_asked_to_lead = self._voter is not None and self._voter.was_asked_to_lead(term)
         for broker in self._image.state.brokers.values():
             # If the previous controller asked this one to take over, a firewall may separate the
             # nodes. A refused connection then does not prove that a broker is dead, and the broker
             # may still be confirmed. So the broker is dialed only after its confirmation has
             # expired.
-            may_be_confirmed = was_asked and not broker.in_controlled_shutdown
+            may_be_confirmed = was_asked_to_lead and not broker.in_controlled_shutdown
             if broker.fenced:
                 self._unfence_offsets[broker.broker_id] = self._image.offset
                 is_alive = may_be_confirmed and broker.broker_id == predecessor_id
+                # The result is not needed: a refused dial ends the wait for this handover.
                 if broker.broker_id in handovers and not is_alive:
                     self._spawn(self._is_dead(broker))
             else:
@@ -342,10 +353,10 @@ class ActiveController:
         if not broker.fenced:
             self._leases.renew(session.broker_id, session.broker_epoch, self._clock.now_ms())
             return
-        reached = session.applied_offset >= self._unfence_offsets.get(
+        has_caught_up = session.applied_offset >= self._unfence_offsets.get(
             broker.broker_id, self._image.offset
         )
-        if session.ready and reached and not broker.in_controlled_shutdown:
+        if session.ready and has_caught_up and not broker.in_controlled_shutdown:
             command = pb.Command(
                 unfence_broker=pb.UnfenceBroker(
                     broker_id=broker.broker_id, broker_epoch=broker.broker_epoch
@@ -474,6 +485,7 @@ class ActiveController:
     def _tick(self) -> None:
         """Ping the quiet brokers, and fence those whose leases have expired."""
         now_ms = self._clock.now_ms()
+        # A late tick shows that this process was slow or paused, which must not expire leases.
         gap_ms, self._ticked_ms = now_ms - self._ticked_ms, now_ms
         self._leases.note_own_delay(gap_ms - TICK_MS, now_ms)
         searching = self.searches.broker_ids(now_ms)
@@ -536,6 +548,7 @@ class ActiveController:
             self._is_resigning = False
 
     async def _restore_preferred_leaders(self) -> None:
+        """Elect the preferred leaders at regular intervals, if automatic balancing is on."""
         settings = self._settings
         check_ms = settings.leader_imbalance_check_ms
         balanced_offset = None  # the metadata offset at which the last check found nothing to do
@@ -546,13 +559,16 @@ class ActiveController:
             offset = self._image.offset
             if self.controller_epoch is None or offset == balanced_offset:
                 continue
-            due, is_any_blocked = await run_steps(self._find_imbalanced_partitions())
-            if not due and not is_any_blocked:
+            electable_partitions, is_any_blocked = await run_steps(
+                self._find_imbalanced_partitions()
+            )
+            if not electable_partitions and not is_any_blocked:
                 balanced_offset = offset
-            elif due and self.controller_epoch is not None:
+            elif electable_partitions and self.controller_epoch is not None:
                 command = pb.Command(controller_epoch=self.controller_epoch)
+                # `elect_preferred_leaders` covers all partitions, including the blocked ones.
                 if is_any_blocked:
-                    command.elect_leaders.partitions.extend(due)
+                    command.elect_leaders.partitions.extend(electable_partitions)
                 else:
                     command.elect_preferred_leaders.SetInParent()
                 await self._propose(command)
@@ -564,19 +580,21 @@ class ActiveController:
         A partition is blocked if its current leader has reported that it cannot reach the preferred
         leader. After an election, the preferred leader would lose that broker as a follower and
         resign, and the leadership would move back and forth.
+
+        The generator yields now and then, so that `run_steps` can let other tasks run.
         """
         demoted = demoted_brokers(self._image.state)
         topics = [*self._image.state.topics.values()]
         partitions = ((topic.name, p) for topic in topics for p in topic.partitions)
-        due: list[pb.PartitionName] = []
+        electable_partitions: list[pb.PartitionName] = []
         is_any_blocked = False
         for number, (name, partition) in enumerate(partitions, 1):
             if is_imbalanced(partition, demoted):
                 leader_id, preferred = partition.leader_id, preferred_leader(partition, demoted)
                 if leader_id is not None and self._sessions.cannot_follow(leader_id, preferred):
                     is_any_blocked = True
-                elif len(due) < ITEMS_MAX:
-                    due.append(pb.PartitionName(topic=name, index=partition.index))
+                elif len(electable_partitions) < ITEMS_MAX:
+                    electable_partitions.append(pb.PartitionName(topic=name, index=partition.index))
             if not number % OBJECTS_PER_STEP:
                 yield
-        return due, is_any_blocked
+        return electable_partitions, is_any_blocked

@@ -55,7 +55,7 @@ class Confirmations:
 
     def on_active(self, broker_ids: Iterable[int], now_ms: int) -> None:
         """Assume that the previous active controller has just confirmed all these brokers (rule 2
-        above), and forget old handovers.
+        of the module's docstring), and forget old handovers.
         """
         self._until_ms = dict.fromkeys(broker_ids, now_ms + self._duration_ms)
         self._handovers = {
@@ -65,6 +65,9 @@ class Confirmations:
         }
 
     def on_handover(self, old_leader_id: int, offset: int, now_ms: int) -> None:
+        """Record that the change at metadata offset `offset` moves a leadership away from this
+        broker.
+        """
         self._handovers[old_leader_id] = (offset, now_ms)
 
     def on_broker_knows_offset(self, broker_id: int, known_offset: int) -> bool:
@@ -78,6 +81,7 @@ class Confirmations:
         return True
 
     def on_dead(self, broker_id: int) -> None:
+        """Drop the confirmation of a broker whose port refuses connections."""
         self._until_ms.pop(broker_id, None)
 
     def until_ms(self, broker_id: int) -> int:

@@ -60,7 +60,11 @@ class _BrokerDelays:
 
 
 class Leases:
-    """One lease per broker, for one incarnation of it. A heartbeat is due every `heartbeat_ms`."""
+    """Tracks one lease for each broker.
+
+    A lease belongs to one incarnation (one run of the broker's process), which the broker epoch
+    identifies. A heartbeat is due every `heartbeat_ms`.
+    """
 
     def __init__(self, lease_ms: int, *, ping_ms: int, heartbeat_ms: int) -> None:
         self._lease_ms = lease_ms
@@ -194,14 +198,15 @@ class Leases:
         """Return (broker id, broker epoch, reason) for each expired lease. An expired lease is
         returned again on later calls, until `end` removes it.
 
-        No lease expires within `silence_ms_min` of its last heartbeat (distance.py).
+        No lease expires within `silence_ms_min` of its last heartbeat (a minimum that allows for
+        the round trips to distant nodes: distance.py).
         """
         if now_ms < self._earliest_expiry_ms:
             return []
         self._earliest_expiry_ms = min(
             map(self._earliest_end_ms, self._leases.values()), default=now_ms
         )
-        found = []
+        expired_leases = []
         for broker_id, lease in self._leases.items():
             if now_ms - lease.renewed_at_ms < silence_ms_min:
                 continue
@@ -209,10 +214,10 @@ class Leases:
             if self._has_timed_out(
                 lease.renewed_at_ms, self._lease_ms, delays.heartbeat_delay, now_ms
             ):
-                found.append((broker_id, lease.broker_epoch, ExpiryReason.NO_HEARTBEAT))
+                expired_leases.append((broker_id, lease.broker_epoch, ExpiryReason.NO_HEARTBEAT))
             elif self._has_timed_out(lease.pinged_at_ms, self._ping_ms, delays.pong_delay, now_ms):
-                found.append((broker_id, lease.broker_epoch, ExpiryReason.NO_PONG))
-        return [] if found and self._suspects_own_isolation(now_ms) else found
+                expired_leases.append((broker_id, lease.broker_epoch, ExpiryReason.NO_PONG))
+        return [] if expired_leases and self._suspects_own_isolation(now_ms) else expired_leases
 
     def _suspects_own_isolation(self, now_ms: int) -> bool:
         """Return whether to postpone fencing, because this controller may be the node that is cut
@@ -226,6 +231,7 @@ class Leases:
         return now_ms < self._all_silent_until_ms
 
     def _earliest_end_ms(self, lease: _Lease) -> int:
+        """Return when the lease would expire if its time-outs had not grown."""
         end_ms = lease.renewed_at_ms + self._lease_ms
         if lease.pinged_at_ms is None:
             return end_ms
@@ -234,10 +240,15 @@ class Leases:
     def _has_timed_out(
         self, since_ms: int | None, least_ms: int, delay: PeerDelayEstimator, now_ms: int
     ) -> bool:
+        """Return whether a wait that began at `since_ms` has timed out.
+
+        The time-out is at least `least_ms`, and grows with the recent delays of the broker and of
+        this process.
+        """
         if since_ms is None or now_ms - since_ms < least_ms:
             return False
         return all(
             now_ms - since_ms
-            >= usual.timeout_ms(now_ms, least_ms, TIMEOUT_TO_LEASE_RATIO_MAX * self._lease_ms)
-            for usual in (delay, self._own_delay)
+            >= estimator.timeout_ms(now_ms, least_ms, TIMEOUT_TO_LEASE_RATIO_MAX * self._lease_ms)
+            for estimator in (delay, self._own_delay)
         )

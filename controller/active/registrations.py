@@ -25,11 +25,13 @@ from ottla.core.health.steps import Action, manual_step
 from ottla.core.identifiers import Uuid
 
 REFUSALS_MAX: Final = 16
+"""The most refused incarnations that are remembered."""
 REPORTED_AFTER_MS: Final = 3_000
 """Refusals are reported as a problem once they last this long. A restarted broker can be refused
 for a moment, until its previous process is fenced.
 """
 REPORTED_FOR_MS: Final = 60_000
+"""How long the problem is still reported after the last refusal."""
 NO_SESSION_SUFFIX: Final = ", unless the first has ended and its lease has not"
 """The suffix of the error message if the registered broker has no session, and so may be dead."""
 UNKNOWN_QUORUM_REMEDY_STEPS: Final = (
@@ -95,8 +97,10 @@ def check_logs_match_metadata(
         return
     broker_id = command.broker_id
     before = state.brokers.get(broker_id)
-    known = set(() if before is None else before.directory_ids)
-    knows_a_directory = any(directory.directory_id in known for directory in command.directories)
+    known_directory_ids = set(() if before is None else before.directory_ids)
+    knows_a_directory = any(
+        directory.directory_id in known_directory_ids for directory in command.directories
+    )
     if not knows_a_directory and not any(
         topic_id in state.topics or topic_id in state.deleted_topics for topic_id in topic_ids
     ):
@@ -105,6 +109,7 @@ def check_logs_match_metadata(
             f"the controllers know neither the log directories of broker {broker_id} nor the "
             "topics in them, so their metadata is new or belongs to another cluster",
         )
+    # A broker epoch is a metadata offset, so the two can be compared.
     last_epoch = max(directory.broker_epoch for directory in command.directories)
     if last_epoch > offset:
         raise ProtocolError(
@@ -154,6 +159,7 @@ class RefusedRegistrations:
         """Maps each incarnation to its problem and the times of its first and last refusal."""
 
     def note(self, command: pb.RegisterBroker, refusal: ProtocolError, now_ms: int) -> None:
+        """Record a refusal. If too many are remembered, forget the least recent one."""
         problem = refusal_problem(refusal)
         if problem is None:
             return

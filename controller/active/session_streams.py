@@ -101,6 +101,9 @@ class SessionStreams:
         """Return the brokers that may not have applied the metadata up to `offset`.
 
         A broker without a session is among them, because it may still serve its clients.
+
+        "Unconfirmed" means here that the broker has not reported this offset. It does not refer to
+        the confirmations that the controller sends.
         """
         return [
             broker_id
@@ -114,6 +117,7 @@ class SessionStreams:
         if not isinstance(hello, pb.SessionRequest):
             return  # the stream ended before it began
         try:
+            # Check that the caller's certificate allows it to act as this broker.
             check_session(hello.broker_id, cast(Caller, context))
             session = await self._begin_session(hello)
         except ProtocolError as error:
@@ -160,6 +164,7 @@ class SessionStreams:
         return session
 
     async def _read(self, session: BrokerSession, context: SessionContext) -> None:
+        """Record the broker's heartbeats until the broker ends the stream."""
         while isinstance(request := await context.read(), pb.SessionRequest):
             session.heard(request, self._clock.now_ms())
             if request.HasField("disks"):
@@ -169,6 +174,10 @@ class SessionStreams:
         session.end(ProtocolError(ErrorCode.NETWORK_EXCEPTION, "the broker ended the session"))
 
     async def _write(self, session: BrokerSession, context: SessionContext) -> None:
+        # Whether a handover or an unconfirmed heartbeat is waiting. The loop then polls.
+        """Send metadata and confirmations until the session ends, and then send the reason for its
+        end.
+        """
         is_delayed = False
         while session.ended is None:
             await (_wait_or_recheck(session.wake) if is_delayed else session.wake.wait())
@@ -199,6 +208,9 @@ class SessionStreams:
         await context.write(self._refusal(session.ended))
 
     def _confirm(self, session: BrokerSession, controller_epoch: int) -> pb.Confirmation | None:
+        """Return a confirmation for one of the session's heartbeats, or None if none can be
+        granted.
+        """
         # Read the time first. If the process pauses before the next line, the contact with the
         # majority then seems older than it is, which is safe.
         now_ms = self._clock.now_ms()

@@ -50,6 +50,7 @@ class BrokerSession:
         self.known_offset = applied_offset
         """The metadata offset up to which the broker knows of the leaderships that it has lost.
         """
+        # The heartbeats for which the broker has received no confirmation yet, oldest first.
         self.unconfirmed: deque[Heartbeat] = deque(maxlen=UNCONFIRMED_HEARTBEATS_MAX)
         self.ready = False
         self.is_full = False
@@ -69,6 +70,7 @@ class BrokerSession:
         """When `disks` arrived."""
         self.wants_disks = False
         """Whether the next message asks the broker for a disk report."""
+        # Set to make the stream's writer look for something to send.
         self.wake = asyncio.Event()
         self.wake.set()
         self._sent_offset = applied_offset
@@ -126,6 +128,7 @@ class BrokerSession:
         changes = image.changes_since(self._sent_offset) if self._sent_offset else None
         if changes is None and offset == 0:
             changes = []  # there is no metadata yet
+        # The broker has no metadata, or needs changes that the image has dropped.
         if changes is None:
             chunks = chunks_of(image.state.copy().to_records())
             yield from _chunked_responses(chunks, offset, controller_epoch, snapshot=True)
@@ -146,6 +149,7 @@ class BrokerSession:
 def _chunked_responses(
     chunks: Iterable[bytes], offset: int, controller_epoch: int, *, snapshot: bool
 ) -> Iterator[pb.SessionResponse]:
+    """Yield one change or snapshot as messages. Each message but the last has `more` set."""
     message = pb.SessionResponse(
         controller_epoch=controller_epoch, offset=offset, snapshot_start=snapshot
     )

@@ -63,6 +63,8 @@ class SearchingBrokers:
 
 
 class Successor(NamedTuple):
+    """A voter that can take over, and the brokers that reach it but not the active controller."""
+
     voter_id: int
     lost_broker_ids: frozenset[int]
 
@@ -79,6 +81,7 @@ class SuccessorChooser:
 
     def __init__(self, patience_ms: int) -> None:
         self._patience_ms = patience_ms
+        # Since when this controller has lost more brokers than it hears.
         self._outnumbered_since_ms: int | None = None
         self._pause_ms = 0
         self._tried_ms = 0
@@ -111,7 +114,9 @@ class SuccessorChooser:
             if len(lost := frozenset(searching - heard)) > len(heard)
         ]
         if not is_fencing_due:
-            candidates = [found for found in candidates if found.lost_broker_ids - leased]
+            candidates = [
+                candidate for candidate in candidates if candidate.lost_broker_ids - leased
+            ]
         if not candidates:
             self.restart()
             return None
@@ -122,13 +127,17 @@ class SuccessorChooser:
             return None
         if now_ms - self._tried_ms >= self._pause_ms + HANDOVER_BACKOFF_RESET_MS:
             self._pause_ms = 0
+        # Double the pause that must pass before the next handover.
         self._pause_ms = min(
             max(2 * self._pause_ms, HANDOVER_BACKOFF_MS_MIN), HANDOVER_BACKOFF_MS_MAX
         )
         self._tried_ms = now_ms
         return max(
             candidates,
-            key=lambda found: (found.voter_id != self._failed_voter_id, len(found.lost_broker_ids)),
+            key=lambda candidate: (
+                candidate.voter_id != self._failed_voter_id,
+                len(candidate.lost_broker_ids),
+            ),
         )
 
     def on_failed(self, voter_id: int) -> None:

@@ -39,6 +39,7 @@ class TimeService:
     ) -> None:
         self.keeper = Timekeeper(stored)
         self._node_id = node_id
+        # A `ClusterClock` offers the cluster's time, and the machine's own clock as `machine`.
         self._clock = cluster_clock_of(clock) or ClusterClock(clock)
         self._active = active
         self._other_clocks = other_clocks
@@ -58,8 +59,8 @@ class TimeService:
         # A Raft follower receives only the leader's clock, so it cannot see what a majority agrees
         # on. A broker in the same process receives the agreed time from the active controller, so
         # use that time.
-        if (known := clock.time()) is not None and known.has_majority:
-            self.keeper.on_confirmed(clock.now_ms(), known)
+        if (received_time := clock.time()) is not None and received_time.has_majority:
+            self.keeper.on_confirmed(clock.now_ms(), received_time)
         self._voter_timestamps_ms = {
             voter_id: timestamp_ms
             for voter_id, timestamp_ms in others.items()

@@ -56,23 +56,24 @@ class Timekeeper:
         elapsed_ms = 0 if self._decided_ms is None else now_ms - self._decided_ms
         ahead_ms_max = CLOCK_JUMP_AT_START_MS_MAX if self._decided_ms is None else TOLERANCE_MS
         expected_ms = before.timestamp_ms + elapsed_ms
-        agreed = [
+        agreed_timestamps_ms = [
             first
             for first, last in zip(clocks, clocks[max(voter_count // 2, 1) :], strict=False)
             if last - first <= TOLERANCE_MS
         ]
-        if not agreed and before.has_majority and voter_count > 1:
-            agreed = [
+        if not agreed_timestamps_ms and before.has_majority and voter_count > 1:
+            agreed_timestamps_ms = [
                 clock_ms for clock_ms in clocks if abs(clock_ms - expected_ms) <= TOLERANCE_MS
             ][:1]
         jump_ms = clocks[0] - expected_ms
         waited_ms = elapsed_ms if is_active else 0
+        # Count down the wait, and lengthen it if the size of the jump has changed.
         wait_ms = before.wait_ms - waited_ms if before.wait_ms else 0
         wait_ms = min(
             wait_ms + _wait_after_jump_ms(jump_ms - before.jump_ms), _wait_after_jump_ms(jump_ms)
         )
-        if agreed:
-            self.time = ClusterTime(agreed[-1], has_majority=True)
+        if agreed_timestamps_ms:
+            self.time = ClusterTime(agreed_timestamps_ms[-1], has_majority=True)
         elif -TOLERANCE_MS <= jump_ms <= ahead_ms_max or wait_ms <= 0:
             self.time = ClusterTime(clocks[0])
         else:

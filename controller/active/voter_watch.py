@@ -53,6 +53,7 @@ class VoterWatch:
         Call this every CHECK_INTERVAL_MS.
         """
         progress, now_ms = self._voter.progress(), self._clock.now_ms()
+        # Each detector measures for how long the value that it observes has not changed.
         self._thread_stall.observe(progress.turn, now_ms)
         self._disk_stall.observe(progress.disk_write, now_ms)
         # If another controller has taken over, it is already timing the brokers' leases. So resign

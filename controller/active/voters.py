@@ -119,6 +119,10 @@ class VoterCalls:
         return pb.ChangeVotersResponse()
 
     def _check_caller(self, cluster_id: str) -> QuorumAdmin:
+        """Return the interface that administers the quorum.
+
+        Raises NOT_CONTROLLER or INCONSISTENT_CLUSTER_ID.
+        """
         if self._admin is None or self._active.controller_epoch is None:
             raise self._active.not_controller_error()
         if cluster_id != self._cluster_id:
@@ -177,7 +181,7 @@ class VoterCalls:
         have a lower offset than the quorum. A broker that has applied all changes is therefore
         reported at the quorum's high watermark.
         """
-        known = {
+        quorum_node_ids = {
             *description.voter_set.ids,
             *(observer.node_id for observer in description.observers),
         }
@@ -192,7 +196,7 @@ class VoterCalls:
                 silent_ms=0,
             )
             for session in sorted(self._sessions.all(), key=lambda session: session.broker_id)
-            if session.broker_id not in known
+            if session.broker_id not in quorum_node_ids
         ]
 
 

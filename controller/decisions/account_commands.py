@@ -61,6 +61,7 @@ def alter_account(state: ClusterState, command: pb.AlterAccount) -> Decision:
         ):
             raise ProtocolError(ErrorCode.INVALID_REQUEST, _SELF_CUT_OFF_MESSAGE)
         timestamp_ms = max(timestamp_ms, state.cut_off_timestamp_ms(command.principal))
+        # Each cut-off gets a later timestamp than the previous one, whatever the clock says.
         timestamp_ms = max(command.timestamp_ms, timestamp_ms + 1)
         account = replace(account, is_blocked=True, cut_off_timestamp_ms=timestamp_ms)
         # Remove every delegation token in which the principal has any role. The requester and the
@@ -70,6 +71,7 @@ def alter_account(state: ClusterState, command: pb.AlterAccount) -> Decision:
             for token in state.delegation_tokens.values()
             if key in map(state.normalized_principal, token.principals)
         ]
+    # An explicit False lifts the cut-off, also for other spellings of an email address.
     elif command.HasField("is_blocked"):
         account = replace(account, is_blocked=False)
         records += [
@@ -101,6 +103,7 @@ def _account_eviction_records(state: ClusterState, accounts_max: int) -> list[Re
             ErrorCode.POLICY_VIOLATION,
             f"{accounts_max} users have groups or are cut off, which is the limit",
         )
+    # The record of an empty account removes that account.
     return [Account(min(lifted, key=lambda account: account.cut_off_timestamp_ms).principal)]
 
 

@@ -1,4 +1,8 @@
-"""Decisions about access control entries, as in Kafka's AclControlManager."""
+"""Decisions about access control entries, as in Kafka's AclControlManager.
+
+An *entry* is one ACL. Each decision returns the command's result, and the records that change the
+metadata.
+"""
 
 from __future__ import annotations
 
@@ -69,41 +73,43 @@ def delete_acls(state: ClusterState, command: pb.DeleteAcls) -> Decision:
     """
     check_level_for_access_control(state)
     result = pb.Result()
-    count = 0
+    selected_count = 0
     removed: dict[Acl, None] = {}
     for message in command.filters:
         response = result.items.add()
         try:
-            wanted = acl_filter_from_message(message)
+            acl_filter = acl_filter_from_message(message)
         except ValueError:
             response.error_code = ErrorCode.INVALID_REQUEST
             response.message = "the filter has an unknown type, operation or permission"
             continue
-        found = _matching_acls(state, wanted)
-        count += len(found)
-        if count > REMOVED_MAX:
+        matching = _matching_acls(state, acl_filter)
+        selected_count += len(matching)
+        if selected_count > REMOVED_MAX:
             raise _invalid_request(
                 f"the filters select more than {REMOVED_MAX} access control entries: remove them "
                 "in several requests"
             )
-        response.acls.extend(acl_message(acl) for acl in found)
-        removed.update(dict.fromkeys(found))
+        response.acls.extend(acl_message(acl) for acl in matching)
+        removed.update(dict.fromkeys(matching))
     records: list[Record] = [AclRemoved(acl) for acl in removed]
     return Decision(result, records)
 
 
-def _matching_acls(state: ClusterState, wanted: AclFilter) -> list[Acl]:
+def _matching_acls(state: ClusterState, acl_filter: AclFilter) -> list[Acl]:
     """Return the entries that the filter selects.
 
     A filter that names one exact entry is looked up without a scan. Entries for schema subjects
     match only a filter that explicitly asks for the resource type SUBJECT. Kafka's tools cannot
     display these entries, so their wildcard filters must not remove them.
     """
-    only = wanted.only_match()
-    if only is not None:
-        return [only] if only in state.acls else []
-    hidden = None if wanted.resource is ResourceType.SUBJECT else ResourceType.SUBJECT
-    return [acl for acl in state.acls if acl.resource is not hidden and wanted.matches(acl)]
+    exact_entry = acl_filter.only_match()
+    if exact_entry is not None:
+        return [exact_entry] if exact_entry in state.acls else []
+    hidden_type = None if acl_filter.resource is ResourceType.SUBJECT else ResourceType.SUBJECT
+    return [
+        acl for acl in state.acls if acl.resource is not hidden_type and acl_filter.matches(acl)
+    ]
 
 
 def _validated_acl(message: pb.Acl) -> Acl:
@@ -131,6 +137,7 @@ def _validated_acl(message: pb.Acl) -> Acl:
         )
     if (fault := host_fault(acl.host)) is not None:
         raise _invalid_request(fault)
+    # A principal needs a type, a colon and a name.
     if not all(acl.principal.partition(":")):
         raise _invalid_request(f"'{acl.principal[:80]}' is no principal; write it as User:name")
     return acl

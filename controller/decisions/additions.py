@@ -55,6 +55,7 @@ def clear_unsupported_registration_fields(
 
 
 def fill_in_create_topics(command: pb.CreateTopics, proposer: ProposalContext) -> None:
+    """Add the controller's defaults, the inputs of the replica placement, and missing topic ids."""
     command.default_partition_count = proposer.settings.num_partitions
     command.default_replication_factor = proposer.settings.default_replication_factor
     add_placement_inputs(command, proposer)
@@ -72,6 +73,7 @@ def fill_in_create_mirrored_topics(
 ) -> None:
     fill_in_create_topics(command.creation, proposer)
     command.timestamp_ms = proposer.clock.timestamp_ms()
+    # Without a new name (`aside_name`), the replaced topic is deleted.
     if command.replaced_topic_id and not command.aside_name:
         fill_in_delete_topics(command.deletion, proposer)
 
@@ -104,6 +106,7 @@ def _add_undeletion_times(command: pb.DeleteTopics, proposer: ProposalContext) -
 def add_placement_inputs(
     command: pb.CreateTopics | pb.CreatePartitions | pb.FollowTopics, proposer: ProposalContext
 ) -> None:
+    """Add the random seed for the placement of replicas, and the brokers whose disks are full."""
     command.placement_seed = proposer.rng.getrandbits(63)
     if proposer.level() >= Level.DIRECTORIES:
         command.full_broker_ids[:] = proposer.full_broker_ids()

@@ -9,7 +9,7 @@ A partition's *floor* is the offset below which DeleteRecords has deleted its ti
 
 The metadata stores only these facts about the archive:
 
-    the head      which manifest is committed. No store has to compare and set
+    the head      which manifest is committed
     floors        what DeleteRecords has deleted of tiered partitions. They only rise
     restores      (none) ──restore──▶ seeding ──finish──▶ finished ──release──▶ (none)
 
@@ -51,6 +51,7 @@ for the restored cluster.
 
 
 def check_level(state: ClusterState) -> None:
+    """Raise UNSUPPORTED_VERSION if the cluster's `metadata.version` is too low for an archive."""
     if (fault := level_fault(state, Level.ARCHIVE, "an archive needs")) is not None:
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
 
@@ -62,6 +63,7 @@ def commit_manifest(state: ClusterState, command: pb.CommitManifest) -> Decision
     head, or already is the head.
     """
     check_level(state)
+    # A generation is the sequence number of a manifest.
     head = ArchiveHead(command.head.generation, _checked_key(command.head.manifest_key))
     if head == state.archive_head:
         return Decision(pb.Result())
@@ -106,10 +108,10 @@ def restore_topics(state: ClusterState, command: pb.RestoreTopics) -> Decision:
         for record in records:
             state.replay(record)
     records += _new_restores(state, command)
-    wanted = pb.CreateTopics()
-    wanted.CopyFrom(command.creation)
-    wanted.validate_only = False  # so that validating a repeated command also succeeds
-    creation = create_topics(state, wanted)
+    create_command = pb.CreateTopics()
+    create_command.CopyFrom(command.creation)
+    create_command.validate_only = False  # so that validating a repeated command also succeeds
+    creation = create_topics(state, create_command)
     _raise_topic_errors(creation.result)
     if command.creation.validate_only:
         return Decision(creation.result)
@@ -142,11 +144,12 @@ def _replaced_internal_topics(state: ClusterState, command: pb.RestoreTopics) ->
         timestamp_ms=command.deletion.timestamp_ms, undelete_ms=command.deletion.undelete_ms
     )
     for topic, source in zip(command.creation.topics, command.sources, strict=True):
-        known = state.topic_named(topic.name)
-        if known is None or not known.internal or known.topic_id in state.restores:
+        existing = state.topic_named(topic.name)
+        if existing is None or not existing.internal or existing.topic_id in state.restores:
             continue
-        if known.topic_id != topic.topic_id == source.source_topic_id:
-            deletion.topics.add(topic_id=known.topic_id)
+        # Delete it only if the restored topic keeps its archived id, and that id differs.
+        if existing.topic_id != topic.topic_id == source.source_topic_id:
+            deletion.topics.add(topic_id=existing.topic_id)
     if not deletion.topics:
         return []
     decision = delete_topics(state, deletion)
@@ -163,23 +166,28 @@ def _raise_topic_errors(result: pb.Result) -> None:
 
 
 def _new_restores(state: ClusterState, command: pb.RestoreTopics) -> Iterator[Restore]:
+    """Yield the restore of each topic that does not exist yet.
+
+    Raises TOPIC_ALREADY_EXISTS if a topic's id is in use, unless the same restore created that
+    topic.
+    """
     for topic, source in zip(command.creation.topics, command.sources, strict=True):
         _check_in_range("first leader epoch", source.leader_epoch, LEADER_EPOCH_MAX)
         key = _checked_key(source.manifest_key)
         restore = Restore(topic.topic_id, key, source.source_topic_id, source.is_download)
-        known = state.topics.get(topic.topic_id) or state.deleted_topics.get(topic.topic_id)
-        if known is None:
+        existing = state.topics.get(topic.topic_id) or state.deleted_topics.get(topic.topic_id)
+        if existing is None:
             yield restore
         elif topic.topic_id not in state.topics:
             raise ProtocolError(
                 ErrorCode.TOPIC_ALREADY_EXISTS,
-                f"cannot restore '{topic.name}': the deleted topic '{known.name}' has its id; "
+                f"cannot restore '{topic.name}': the deleted topic '{existing.name}' has its id; "
                 "restore it alone, or into a new cluster",
             )
         elif state.restores.get(topic.topic_id) not in (restore, _as_finished(restore)):
             raise ProtocolError(
                 ErrorCode.TOPIC_ALREADY_EXISTS,
-                f"cannot restore '{topic.name}': topic '{known.name}' already exists",
+                f"cannot restore '{topic.name}': topic '{existing.name}' already exists",
             )
 
 

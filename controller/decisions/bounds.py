@@ -48,6 +48,7 @@ def make_count_check(items: str, called: str = "") -> Callable[[Any], None]:
 
 def check_new_topics(command: pb.CreateTopics) -> None:
     check_count(command.topics, "topics")
+    # `paced` lets a long loop pause, so that other tasks can run.
     for topic in paced(command.topics):
         check_config_sizes(topic.configs)
 

@@ -9,6 +9,9 @@ Each function returns the records that carry out a command, and changes nothing 
 - A broker *marks* each log directory by writing its broker epoch into it. An old mark reveals a
   disk that was restored to an earlier state.
 - Numbered rules refer to tests/SAFETY.md.
+
+The *electorate* is the set of brokers as they will be after the command. The *finalized level* is
+the cluster's `metadata.version`.
 """
 
 from __future__ import annotations
@@ -187,6 +190,7 @@ def register_broker(
         in_controlled_shutdown=False,
         directory_ids=tuple(d.directory_id for d in command.directories),
         marked_epoch=marked_epoch(command.directories) if tracks_directories else 0,
+        # A broker that joins a cluster with topics is to receive its share of the replicas.
         awaits_fill=before.awaits_fill
         if before
         else finalized_level(state) >= Level.HEALING and bool(state.topics),
@@ -206,25 +210,28 @@ def register_broker(
     def change(partition: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:
         # What the previous incarnation reported about its replicas may be wrong for this one.
         unable = UnavailableReplicas.of(partition).without(broker.broker_id)
-        noted = partition
+        with_former_directories = partition
         if tracks_directories:
             stored = state.directory_of(partition, broker.broker_id)
-            noted = with_directories(
+            with_former_directories = with_directories(
                 partition, broker.broker_id, before, command.directories, stored
             )
-        after = elect(noted, electorate, rules, lost_data=lost_data, unable=unable)
+        after = elect(
+            with_former_directories, electorate, rules, lost_data=lost_data, unable=unable
+        )
         if has_returned_intact(partition, broker.broker_id, command.directories):
             after = _restore_to_elr(after, broker.broker_id)
         return partition if after is partition else bump_epochs(partition, after)
 
-    def place_of(partition: PartitionMetadata) -> tuple[bytes, bool] | None:
+    def directory_key(partition: PartitionMetadata) -> tuple[bytes, bool] | None:
         stored = state.directory_of(partition, broker.broker_id)
         return None if stored is None else (stored.directory_id, stored.is_planned)
 
     records: list[Record] = [broker]
     records += partition_changes(
-        state, lambda p: broker.broker_id in p.replicas, change, group_of=place_of
+        state, lambda p: broker.broker_id in p.replicas, change, group_of=directory_key
     )
+    # Deleted topics that can still be undeleted must remember the possible loss too.
     records += lost_data_records(state, lost_data)
     return Decision(pb.Result(broker_epoch=position.index), records)
 
@@ -267,6 +274,9 @@ def _may_have_lost_data(before: BrokerRegistration | None, command: pb.RegisterB
 
 
 def _check_registration(state: ClusterState, command: pb.RegisterBroker) -> None:
+    """Raise INCONSISTENT_CLUSTER_ID, or INVALID_REGISTRATION if the command is incomplete or names
+    another broker's log directory.
+    """
     if command.cluster_id != state.cluster_id:
         raise ProtocolError(
             ErrorCode.INCONSISTENT_CLUSTER_ID,
@@ -321,11 +331,13 @@ def unregister_broker(state: ClusterState, command: pb.UnregisterBroker) -> Deci
     electorate = ElectionBrokers.of(state)
 
     def change(partition: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:
-        noted = partition
+        with_former_directories = partition
         # A later broker with this id may have an empty disk.
         if finalized_level(state) >= Level.DIRECTORY_MARKS:
-            noted = with_directories(partition, command.broker_id, broker, ())
-        after = elect(noted, electorate, rules, lost_data=frozenset({command.broker_id}))
+            with_former_directories = with_directories(partition, command.broker_id, broker, ())
+        after = elect(
+            with_former_directories, electorate, rules, lost_data=frozenset({command.broker_id})
+        )
         return partition if after is partition else bump_epochs(partition, after)
 
     records = partition_changes(state, lambda p: command.broker_id in p.replicas, change)
@@ -348,18 +360,19 @@ def check_unregistration(state: ClusterState, broker_id: int) -> None:
             ErrorCode.INVALID_REQUEST,
             f"broker {broker_id} is alive: stop it first, then unregister it",
         )
-    needed = [
+    partitions_at_risk = [
         partition
         for partition in state.partitions()
         if may_have_only_copy(state, partition, broker_id)
     ]
-    if needed and finalized_level(state) >= Level.PROOFS:
-        names = named("partition", sorted(map(state.partition_name, needed)))
+    if partitions_at_risk and finalized_level(state) >= Level.PROOFS:
+        names = named("partition", sorted(map(state.partition_name, partitions_at_risk)))
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,
             f"broker {broker_id} may have the only copy of records of {names}: keep its disks, "
             f"and {remedy_text(_only_copy_remedy(state, broker_id))}",
         )
+    # Logs that the broker renamed out of use may also contain committed records.
     if (obstacle := folder_obstacle(state, broker_id)) is not None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, str(obstacle))
 

@@ -5,6 +5,9 @@ The state contains the values that were set for each resource, without defaults.
 affect elections. A command that changes them updates the partitions in the same step: which
 replicas are eligible to lead, whether an unclean election is allowed, and which brokers are
 demoted. A *demoted* broker leads a partition only if no other suitable replica can.
+
+A *fault* is a text that says what is wrong with a value. The *electorate* is the set of brokers
+that an election considers.
 """
 
 from __future__ import annotations
@@ -113,6 +116,8 @@ def alter_configs(state: ClusterState, command: pb.AlterConfigs) -> Decision:
             raise ProtocolError(resource.fault_code, fault)
     if command.resource_type == TOPIC:
         for name in sorted(before.keys() | after.keys()):
+            # A mirrored topic copies ("follows") some settings from its source, so users cannot
+            # change them.
             if before.get(name) != after.get(name) and is_followed(name):
                 state.check_writable(state.topic_ids[command.resource_name], name)
     if after == before or command.validate_only:
@@ -150,6 +155,7 @@ def check_change(kind: str, key: str, value: str, operation: ConfigOperation) ->
 def _elections_after_demotion(state: ClusterState, broker_id: int) -> list[Record]:
     """Return the records that move leaderships when a broker is demoted, or promoted again."""
     before = ElectionBrokers.of(state)
+    # `state` does not contain the change yet, so toggle this broker's demotion.
     electorate = replace(before, demoted=before.demoted ^ {broker_id})
     demoted = electorate.demoted
     return partition_changes(
@@ -256,6 +262,9 @@ def _resource_rules(state: ClusterState, kind: str, name: str) -> _ResourceRules
 
 
 def _check_count(state: ClusterState, kind: str, name: str, count_max: int, message: str) -> None:
+    """Raise POLICY_VIOLATION if the resource has no settings yet, and `count_max` others of its
+    kind have some.
+    """
     if (kind, name) not in state.configs and sum(k == kind for k, _ in state.configs) >= count_max:
         raise ProtocolError(ErrorCode.POLICY_VIOLATION, f"{count_max} {message}")
 
@@ -310,6 +319,10 @@ def _check_broker(state: ClusterState, name: str) -> None:
 def _apply_changes(
     state: ClusterState, command: pb.AlterConfigs, before: ConfigValues, resource: _ResourceRules
 ) -> dict[str, str]:
+    """Return the resource's values after the command.
+
+    A change without a value removes its setting.
+    """
     after = {} if command.replace_all else dict(before)
     for change in command.changes:
         if not change.HasField("value"):
@@ -343,14 +356,14 @@ def _apply_list_change(
     if spec is not None:
         default = cluster_configs.get(spec.broker_setting or spec.name, default)
     entries = split_list(values.get(change.key, default))
-    named = split_list(change.value)
+    change_entries = split_list(change.value)
     if change.operation == pb.CONFIG_OPERATION_APPEND:
-        known = set(entries)
-        entries += [entry for entry in dict.fromkeys(named) if entry not in known]
+        present = set(entries)
+        entries += [entry for entry in dict.fromkeys(change_entries) if entry not in present]
         fault = length_fault(change.key, ",".join(entries))
         if fault is not None and finalized_level(state) >= Level.BOUNDED_LISTS:
             raise ProtocolError(ErrorCode.INVALID_CONFIG, fault)
     else:
-        unwanted = set(named)
+        unwanted = set(change_entries)
         entries = [entry for entry in entries if entry not in unwanted]
     return ",".join(entries)

@@ -88,9 +88,11 @@ class _MemoizedChange:
         self, change: Callable[[PartitionMetadata, ElectionRules], PartitionMetadata]
     ) -> None:
         self._change = change
+        # For each cache key, the first partition that had it, before and after the change.
         self._examples: dict[object, tuple[PartitionMetadata, PartitionMetadata]] = {}
 
     def __call__(self, partition: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:
+        # The cache key is every field except the partition's identity and epochs.
         kind = (_shared_fields_of(partition), rules)
         example = self._examples.get(kind)
         if example is None:

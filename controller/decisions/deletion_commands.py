@@ -83,6 +83,7 @@ def delete_topics(state: ClusterState, command: pb.DeleteTopics) -> Decision:
         response = result.topics.add(name=wanted.name, topic_id=wanted.topic_id)
         if (deleted := _deleted_topic(state, wanted.name)) is not None:
             response.topic_id = deleted.topic_id
+            # An entry without `undeletion` purges the topic.
             changes[deleted.topic_id] = [replace(deleted, undeletion=None)]
             continue
         try:
@@ -139,6 +140,7 @@ def _existing_topic(state: ClusterState, wanted: pb.TopicName) -> TopicMetadata:
 def _deletion_records(
     state: ClusterState, topic: TopicMetadata, command: pb.DeleteTopics
 ) -> Iterator[Record]:
+    """Yield the records that delete one topic, and that keep what an undeletion needs."""
     yield TopicRemoved(topic.topic_id)
     if finalized_level(state) < Level.DELETED_TOPICS:
         return
@@ -167,13 +169,13 @@ def _deleted_topic_eviction_records(state: ClusterState, added: int) -> list[Rec
     count = len(state.deleted_topics) + added
     fenced = {broker.broker_id for broker in state.brokers.values() if broker.fenced}
     records: list[Record] = []
-    kept = count
-    for age, topic in enumerate(state.deleted_topics.values()):
-        if count - age <= DELETED_TOPICS_KEPT:
+    remaining_count = count
+    for older_count, topic in enumerate(state.deleted_topics.values()):
+        if count - older_count <= DELETED_TOPICS_KEPT:
             break
         is_needed = topic.undeletion is not None or not fenced.isdisjoint(topic.broker_ids)
-        if not is_needed or kept > DELETED_TOPICS_MAX:
-            kept -= 1
+        if not is_needed or remaining_count > DELETED_TOPICS_MAX:
+            remaining_count -= 1
             if topic.undeletion is not None:
                 records.append(replace(topic, undeletion=None))
             records.append(DeletedTopicForgotten(topic.topic_id))
@@ -212,15 +214,15 @@ def note_missed_markers(state: ClusterState, command: pb.NoteMissedMarkers) -> D
     went to another topic of the same name. Markers beyond MISSED_MARKERS_MAX are dropped, and their
     transactions stay open after an undeletion.
     """
-    new: dict[tuple[Uuid, int, tuple[int, int]], Record] = {}
+    new_markers: dict[tuple[Uuid, int, tuple[int, int]], Record] = {}
     for marker in map(missed_marker_from_message, command.markers):
         topic = state.topics.get(marker.topic_id)
         is_undeleted = topic is not None and marker.index < topic.undeleted_partition_count
-        known = state.missed_markers.get(marker.topic_id, {}).get(marker.index, {})
-        is_new = marker.key not in known and len(known) < MISSED_MARKERS_MAX
+        stored_markers = state.missed_markers.get(marker.topic_id, {}).get(marker.index, {})
+        is_new = marker.key not in stored_markers and len(stored_markers) < MISSED_MARKERS_MAX
         if is_new and (is_undeleted or marker.topic_id in state.deleted_partitions):
-            new.setdefault((marker.topic_id, marker.index, marker.key), marker)
-    return Decision(pb.Result(), [*new.values()])
+            new_markers.setdefault((marker.topic_id, marker.index, marker.key), marker)
+    return Decision(pb.Result(), [*new_markers.values()])
 
 
 def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
@@ -232,9 +234,9 @@ def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
     if (fault := level_fault(state, Level.DELETED_TOPICS, "undeleting a topic needs")) is not None:
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     name, topic_id = command.name, command.topic_id
-    known = state.topics.get(topic_id)
-    if known is not None and known.name == name and known.undeleted_partition_count:
-        return Decision(_undeletion_result(command, known.partitions))
+    existing = state.topics.get(topic_id)
+    if existing is not None and existing.name == name and existing.undeleted_partition_count:
+        return Decision(_undeletion_result(command, existing.partitions))
     deleted = state.deleted_topics.get(topic_id)
     if deleted is None or deleted.undeletion is None or deleted.name != command.deleted_name:
         raise not_undeletable_error(topic_id)
@@ -270,6 +272,7 @@ def not_undeletable_error(topic_id: Uuid) -> ProtocolError:
 
 
 def _check_name(state: ClusterState, deleted: DeletedTopic, name: str) -> None:
+    """Raise ProtocolError if the deleted topic cannot return under `name`."""
     if name != deleted.name and not INTERNAL_TOPICS.isdisjoint((name, deleted.name)):
         raise ProtocolError(
             ErrorCode.INVALID_TOPIC_EXCEPTION,

@@ -88,6 +88,10 @@ def _elect_on_request(
     *,
     unclean: bool,
 ) -> PartitionMetadata:
+    """Return the partition after an unclean election, or after the election of its preferred
+    leader. `electorate` contains the brokers that the election considers. Raises the errors that
+    `elect_leaders` lists.
+    """
     rules = ElectionRules.of(state, topic)
     partition_name = f"{topic}-{before.index}"
     if unclean:
@@ -95,6 +99,7 @@ def _elect_on_request(
             raise ProtocolError(
                 ErrorCode.ELECTION_NOT_NEEDED, f"broker {before.leader_id} leads {partition_name}"
             )
+        # From this `metadata.version` on, elect the replica that loses least, not the first.
         if finalized_level(state) >= Level.UNMATCHED_REPLICAS:
             rules = replace(rules, unclean_allowed=False, loss_accepted=True)
         else:

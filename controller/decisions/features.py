@@ -133,6 +133,10 @@ def _complete_waiting_moves(state: ClusterState) -> list[Record]:
 def _check_update(
     wanted: pb.FeatureUpdate, levels: dict[str, int], *, nodes_support_level: bool
 ) -> None:
+    """Raise INVALID_UPDATE_VERSION unless the feature may change to the requested level.
+
+    `levels` contains the finalized levels.
+    """
     name, level = wanted.name, wanted.level
     feature = FEATURES.get(name)
     if feature is None:

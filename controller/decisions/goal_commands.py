@@ -37,6 +37,7 @@ def pursue_goals(state: ClusterState, command: pb.PursueGoals) -> Decision:
     The command was planned on earlier metadata. A user may have reassigned a partition, created a
     topic or paused healing since. Raises the retriable REQUEST_TIMED_OUT if the goals have changed.
     """
+    # The premises are the goals that were active when the command was planned.
     if set(map(goal_from_message, command.premises)) != set(state.active_goals()):
         raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the goals have changed meanwhile")
     staged = state.copy() if command.goals else state
@@ -101,6 +102,7 @@ def _goal_records(state: ClusterState, goal: Goal) -> Iterable[Record]:
         return goal, replace(broker, awaits_fill=False)
     if goal.kind is GoalKind.DRAIN:
         return (goal,)
+    # What remains is a reached removal, which unregisters the broker once it has stopped.
     if not broker.fenced:
         return ()
     removal = unregister_broker(state, pb.UnregisterBroker(broker_id=broker.broker_id))
@@ -121,6 +123,7 @@ def _begin_moves(state: ClusterState, command: pb.PursueGoals) -> Decision:
     )
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
     directories: list[Record] = []
+    # The new value of `awaits_fill` by broker id: whether healing is to fill that broker.
     awaits_fill = {} if paused else dict.fromkeys(command.filled_broker_ids, False)
     for move in command.moves:
         before, target = state.partition(move.topic_id, move.index), tuple(move.target)

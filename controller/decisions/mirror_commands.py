@@ -66,9 +66,11 @@ _RETAIN_ALL_CONFIGS: Final = {
     # The cleanup.policy stays, because only a compacted log may have gaps.
     **dict.fromkeys(("min.compaction.lag.ms", "max.compaction.lag.ms"), str(2**63 - 1)),
 }
+"""The settings that keep retention and compaction from removing records of a renamed topic."""
 
 
 def check_level(state: ClusterState) -> None:
+    """Raise UNSUPPORTED_VERSION if the cluster's `metadata.version` is too low for mirrors."""
     if (fault := level_fault(state, Level.MIRRORS, "a mirror needs")) is not None:
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
 
@@ -103,6 +105,7 @@ def change_mirror(
             check_link(state, link)
             records.append(replace(link, revision=position.index))
     _check_distinct([message.topic_id for message in command.topics])
+    # These topics get an unlimited `retention.ms` together with their change of state.
     retained = set(command.retained_topic_ids)
     for message in command.topics:
         if message.state not in tuple(MirrorState):
@@ -157,6 +160,10 @@ def check_link(state: ClusterState, link: MirrorLink) -> None:
 def _topic_change_records(
     state: ClusterState, position: CommandPosition, command: pb.ChangeMirror, wanted: MirroredTopic
 ) -> Iterator[Record]:
+    """Yield the records that give one topic the state `wanted`, or none if it has that state.
+
+    A promotion or adoption also raises the leader epochs.
+    """
     topic = state.topics.get(wanted.topic_id)
     if topic is None:
         raise _concurrent_change_error("the list of topics")
@@ -309,6 +316,7 @@ def follow_topics(state: ClusterState, command: pb.FollowTopics) -> Decision:
     _check_distinct([wanted.topic_id for wanted in command.topics])
     result = pb.Result()
     records: list[Record] = []
+    # How many more partitions this command may create.
     budget = PARTITIONS_MAX
     for seed, wanted in enumerate(command.topics, command.placement_seed):
         response = result.topics.add(topic_id=wanted.topic_id)
@@ -341,6 +349,8 @@ def _copied_settings_records(
     """Return the records that copy the source's settings to a topic.
 
     No copied setting affects elections, so no partition changes.
+
+    `is_followed` returns whether a setting is one that mirrors copy.
     """
     before = state.configs.get((TOPIC, name), {})
     after = {key: value for key, value in before.items() if not is_followed(key)}
@@ -353,6 +363,9 @@ def _copied_settings_records(
 def _with_leader_epochs(
     leader_epochs: dict[Uuid, int], records: Iterable[Record]
 ) -> Iterator[Record]:
+    """Yield the records, with the leader epoch of each partition set to the one given for its
+    topic.
+    """
     for record in records:
         if isinstance(record, PartitionsChanged):
             first = leader_epochs[record.topic_id]

@@ -3,6 +3,9 @@
 Brokers send these commands. An *eligible leader replica* (ELR, KIP-966) has left the ISR but still
 has all committed records. If a partition has neither an ISR nor an ELR, its candidates report where
 their logs end, and the longest log wins (partitions/elections.py).
+
+The *electorate* is the set of brokers that an election considers. In `elect`, `unable` lists the
+replicas that are offline or full.
 """
 
 from __future__ import annotations
@@ -78,6 +81,10 @@ def _alter_partition(
     electorate: ElectionBrokers,
     rules_for: Callable[[str], ElectionRules],
 ) -> PartitionMetadata:
+    """Validate one proposed ISR, and return the partition with it.
+
+    Raises the errors that `alter_partitions` lists.
+    """
     topic = state.topics.get(wanted.topic_id)
     if topic is None:
         raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID, "the topic does not exist (any more)")
@@ -207,12 +214,14 @@ def report_log_ends(state: ClusterState, command: pb.ReportLogEnds) -> Decision:
             report.log_end_offset,
             report.is_unreadable,
         )
-        found = partition
+        located = partition
+        # A log with records shows in which directory the replica is.
         if report.log_end_offset > 0:
-            found = with_log_found_in(partition, broker.broker_id, report.directory_id)
-        after = with_log_end(found, end, electorate, rules)
-        if after is found is not partition:
-            after = bump_epochs(partition, found)
+            located = with_log_found_in(partition, broker.broker_id, report.directory_id)
+        after = with_log_end(located, end, electorate, rules)
+        # Only the directories have changed, and the epochs are not raised yet.
+        if after is located is not partition:
+            after = bump_epochs(partition, located)
         if after is not partition:
             changed.setdefault(report.topic_id, {})[report.index] = after
     return Decision(pb.Result(), changed_partition_records(changed))
@@ -229,14 +238,14 @@ def report_replicas(state: ClusterState, command: pb.ReportReplicas) -> Decision
     broker = current_registration(state, command.broker_id, command.broker_epoch)
     electorate = ElectionBrokers.of(state)
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
-    seen: set[tuple[Uuid, int]] = set()
+    handled_partitions: set[tuple[Uuid, int]] = set()
     for report in command.partitions:
         partition = state.partition(report.topic_id, report.index)
         if partition is None or broker.broker_id not in partition.replicas:
             continue
-        if (report.topic_id, report.index) in seen:
+        if (report.topic_id, report.index) in handled_partitions:
             continue
-        seen.add((report.topic_id, report.index))
+        handled_partitions.add((report.topic_id, report.index))
         rules = ElectionRules.of(state, state.topics[report.topic_id].name)
         after = _with_replica_state(partition, broker.broker_id, report.state, electorate, rules)
         if after is not partition:
@@ -256,6 +265,9 @@ def _with_replica_state(
     electorate: ElectionBrokers,
     rules: ElectionRules,
 ) -> PartitionMetadata:
+    """Return the partition after an election that considers the reported state of this broker's
+    replica.
+    """
     others = UnavailableReplicas.of(partition).without(broker_id)
     match state:
         case pb.REPLICA_STATE_ABLE:

@@ -9,6 +9,9 @@
 
 Kafka also accepts host names for `ip`, which each broker then resolves for itself. Ottla accepts
 only addresses, so that the quota means the same everywhere.
+
+An *entity* is what a quota applies to. It is a tuple of (type, name) pairs, in which the name None
+stands for the default.
 """
 
 from __future__ import annotations
@@ -56,21 +59,21 @@ def alter_quotas(state: ClusterState, command: pb.AlterQuotas) -> Decision:
     """
     result = pb.Result()
     records: list[Record] = []
-    seen: set[QuotaEntity] = set()
-    count = len(state.quotas)
+    handled_entities: set[QuotaEntity] = set()
+    entity_count = len(state.quotas)
     for wanted in command.entities:
         response = result.quotas.add()
         try:
             entity = _validated_entity(state, wanted)
-            if entity in seen:
+            if entity in handled_entities:
                 raise _invalid_request("the request names the entity more than once")
-            seen.add(entity)
+            handled_entities.add(entity)
             before = state.quotas.get(entity, {})
             quotas = QUOTAS_OF_ADDRESSES if entity[0][0] == IP else QUOTAS
             after = _apply_changes(dict(before), wanted, quotas)
-            count += bool(after) - bool(before)
-            if count > ENTITIES_MAX and not before:
-                count -= 1
+            entity_count += bool(after) - bool(before)
+            if entity_count > ENTITIES_MAX and not before:
+                entity_count -= 1
                 raise ProtocolError(
                     ErrorCode.POLICY_VIOLATION,
                     f"{ENTITIES_MAX} entities have quotas; remove some, or set defaults",
@@ -129,11 +132,15 @@ def _check_address(parts: QuotaEntity) -> None:
 def _apply_changes(
     values: dict[str, float], wanted: pb.QuotaAlteration, quotas: Set[str]
 ) -> dict[str, float]:
+    """Apply the requested changes to `values`, and return them.
+
+    `quotas` contains the names that are valid for the entity. Raises INVALID_REQUEST.
+    """
     for change in wanted.changes:
         if change.key not in quotas:
-            known = ", ".join(sorted(quotas))
+            valid_names = ", ".join(sorted(quotas))
             raise _invalid_request(
-                f"there is no quota '{change.key[:40]}' here; there are: {known}"
+                f"there is no quota '{change.key[:40]}' here; there are: {valid_names}"
             )
         if not change.HasField("value"):
             values.pop(change.key, None)

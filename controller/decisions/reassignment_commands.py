@@ -56,21 +56,22 @@ def reassign_partitions(state: ClusterState, command: pb.ReassignPartitions) -> 
     electorate = ElectionBrokers.of(state)
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
     directories: list[ReplicaDirectory] = []
-    seen: set[tuple[str, int]] = set()
+    handled_partitions: set[tuple[str, int]] = set()
     for wanted in command.partitions:
         name = wanted.partition
         response = result.partitions.add(topic=name.topic, index=name.index)
         try:
-            if (name.topic, name.index) in seen:
+            if (name.topic, name.index) in handled_partitions:
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST, "the request names the partition twice"
                 )
-            seen.add((name.topic, name.index))
+            handled_partitions.add((name.topic, name.index))
             before = named_partition(state, name)
             rules = ElectionRules.of(state, name.topic)
             if wanted.HasField("target"):
                 target = tuple(wanted.target.replicas)
                 _check_target(state, target)
+                # A broker whose log directories are all cordoned accepts no new replica.
                 if fault := assignment_fault(state, sorted({*target} - {*before.replicas})):
                     raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, fault)
                 if not command.replication_factor_may_change:
@@ -196,13 +197,16 @@ def _check_replication_factor(partition: PartitionMetadata, target: tuple[int, .
 
 
 def _check_committed_records_kept(before: PartitionMetadata, replicas: tuple[int, ...]) -> None:
+    """Raise INVALID_REPLICA_ASSIGNMENT if reducing the partition to `replicas` could lose committed
+    records.
+    """
     holders = before.isr or before.elr
-    kept = [r for r in holders if r in replicas]
+    kept_holders = [r for r in holders if r in replicas]
     if not holders:
         # Nobody knows yet which of the last-known members has the longest log.
         holders = before.last_known_elr
-        kept = [*holders] if set(holders).issubset(replicas) else []
-    if holders and not kept:
+        kept_holders = [*holders] if set(holders).issubset(replicas) else []
+    if holders and not kept_holders:
         raise ProtocolError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
             f"committed records may be on {format_ids(holders)} alone, which the current "
@@ -223,13 +227,15 @@ def with_reassignment(
 
     Raises INVALID_REPLICA_ASSIGNMENT if the new target drops replicas that an earlier reassignment
     added, and only those replicas may have all committed records.
+
+    `rate` is the throttle of the copy in bytes per second, or None.
     """
     original = before.original_replicas
     adding = tuple(r for r in target if r not in original)
     removing = tuple(r for r in original if r not in target)
     if target != before.target_replicas:
         _check_committed_records_kept(before, (*target, *removing))
-    labelled = replace(before, move_reason=reason, move_rate=rate if adding else None)
+    with_reason = replace(before, move_reason=reason, move_rate=rate if adding else None)
     if rules.verifies_before_removal:
         abandoned = tuple(r for r in before.adding_replicas if r not in target)
         adding += abandoned
@@ -240,10 +246,10 @@ def with_reassignment(
         before.adding_replicas,
         before.removing_replicas,
     ):
-        if not before.is_reassigning or labelled == before:
+        if not before.is_reassigning or with_reason == before:
             return before
-        return bump_epochs(before, labelled)
+        return bump_epochs(before, with_reason)
     if rules.moves_in_steps:
-        labelled = replace(labelled, original_order=original)
-    begun = with_replicas(labelled, replicas, adding, removing, electorate, rules)
+        with_reason = replace(with_reason, original_order=original)
+    begun = with_replicas(with_reason, replicas, adding, removing, electorate, rules)
     return bump_epochs(before, maybe_complete_reassignment(begun, electorate, rules))

@@ -69,6 +69,7 @@ def _replaced_by_added(state: ClusterState, partition: PartitionMetadata) -> tup
     racks = {r: state.brokers[r].rack for r in partition.replicas if r in state.brokers}
     preferred_leader = partition.original_replicas[0]
 
+    # The replicas that are least useful by this key leave first.
     def usefulness(replica: int) -> tuple[bool, ...]:
         return (
             replica in partition.isr,
@@ -108,11 +109,11 @@ def _removable_abandoned_replicas(
 
 def releasable_replicas(state: ClusterState, partition: PartitionMetadata) -> tuple[int, ...]:
     """Return the leaving replicas that the verifier may release."""
-    kept = set(partition.unmatched_replicas)
+    unreleasable = set(partition.unmatched_replicas)
     is_last_step = finalized_level(state) >= Level.MOVES_IN_STEPS and not partition.joining_replicas
-    if is_last_step and kept.intersection(partition.replaced_replicas):
-        kept.update(partition.replaced_replicas)
-    return tuple(r for r in leaving_replicas(state, partition) if r not in kept)
+    if is_last_step and unreleasable.intersection(partition.replaced_replicas):
+        unreleasable.update(partition.replaced_replicas)
+    return tuple(r for r in leaving_replicas(state, partition) if r not in unreleasable)
 
 
 def verifier_of(state: ClusterState, partition: PartitionMetadata) -> int | None:
@@ -154,6 +155,10 @@ def _remove_replicas(
     *,
     is_proven: bool,
 ) -> Decision:
+    """Remove the named replicas that `permitted` allows.
+
+    Unless `is_proven`, record them as given up.
+    """
     result = pb.Result()
     electorate = ElectionBrokers.of(state)
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}

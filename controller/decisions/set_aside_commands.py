@@ -34,12 +34,14 @@ def with_reported_folders(
     The folders of a log directory that is offline or missing stay listed, since its disk may
     return.
     """
-    known = {replace(folder, is_given_up=False): folder for folder in broker.set_aside}
-    reported = [known.get(folder, folder) for folder in map(folder_from_message, report.folders)]
-    unseen = [
+    stored_folders = {replace(folder, is_given_up=False): folder for folder in broker.set_aside}
+    reported = [
+        stored_folders.get(folder, folder) for folder in map(folder_from_message, report.folders)
+    ]
+    in_unreported_directories = [
         folder for folder in broker.set_aside if folder.directory_id not in report.directory_ids
     ]
-    folders = tuple(sorted({*reported, *unseen}))
+    folders = tuple(sorted({*reported, *in_unreported_directories}))
     return broker if folders == broker.set_aside else replace(broker, set_aside=folders)
 
 

@@ -39,13 +39,14 @@ def create_delegation_token(state: ClusterState, command: pb.CreateDelegationTok
     ):
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     for principal in (command.owner, command.requester):
+        # An administrator can cut a principal off, which blocks all its access.
         if not state.admits(principal):
             raise ProtocolError(
                 ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED, f"{principal} is cut off"
             )
-    known = state.delegation_tokens.get(command.token_id)
-    if known is not None:  # the command is repeated
-        return Decision(_token_result(known))
+    existing = state.delegation_tokens.get(command.token_id)
+    if existing is not None:  # the command is repeated
+        return Decision(_token_result(existing))
     times = command.times
     removed: list[Record] = []
     if len(state.delegation_tokens) >= TOKENS_MAX:
@@ -161,6 +162,7 @@ def _token_result(token: DelegationToken) -> pb.Result:
 
 
 def _capped_duration_ms(limit_ms: int, wanted_ms: int) -> int:
+    """Return `wanted_ms`, but at most `limit_ms`. A value of 0 or less asks for the limit."""
     return min(limit_ms, wanted_ms) if wanted_ms > 0 else limit_ms
 
 

@@ -2,6 +2,9 @@
 
 Error messages that begin with a capital letter copy Kafka's wording, because client programs match
 on that text.
+
+A *layout* lists the replicas of each new partition. `budget` is the number of partitions that the
+command may still create. The *finalized level* is the cluster's `metadata.version`.
 """
 
 from __future__ import annotations
@@ -71,14 +74,14 @@ def create_topics(state: ClusterState, command: pb.CreateTopics) -> Decision:
     budget = PARTITIONS_MAX
     for number, wanted in enumerate(command.topics):
         response = result.topics.add(name=wanted.name, topic_id=wanted.topic_id)
-        known = state.topics.get(wanted.topic_id)
-        if known is not None and known.name == wanted.name and not command.validate_only:
-            response.partition_count = len(known.partitions)
-            response.replication_factor = known.replication_factor
+        existing = state.topics.get(wanted.topic_id)
+        if existing is not None and existing.name == wanted.name and not command.validate_only:
+            response.partition_count = len(existing.partitions)
+            response.replication_factor = existing.replication_factor
             continue
         try:
             names.check_new(wanted.name)
-            is_used = known is not None or wanted.topic_id in topic_ids
+            is_used = existing is not None or wanted.topic_id in topic_ids
             if len(wanted.topic_id) != 16 or is_used or wanted.topic_id in state.deleted_topics:
                 raise ProtocolError(ErrorCode.INVALID_REQUEST, "the topic needs a new topic id")
             layout = _new_topic_assignment(
@@ -162,6 +165,7 @@ class TopicNames:
         self._by_metric_name: dict[str, str] | None = None
 
     def check_new(self, name: str) -> None:
+        """Raise ProtocolError if the name is invalid, is in use, or collides with another."""
         fault = topic_name_fault(name)
         if fault is not None:
             raise ProtocolError(
@@ -189,6 +193,10 @@ class TopicNames:
 def _new_topic_assignment(
     state: ClusterState, command: pb.CreateTopics, wanted: pb.NewTopic, seed: int, budget: int
 ) -> _Assignment:
+    """Return the replicas of a new topic: its explicit assignment, or a computed placement.
+
+    A count or factor of -1 means the default.
+    """
     if wanted.assignments:
         if wanted.partition_count != -1 or wanted.replication_factor != -1:
             raise ProtocolError(
@@ -356,8 +364,8 @@ def create_partitions(state: ClusterState, command: pb.CreatePartitions) -> Deci
         response = result.topics.add(name=wanted.name)
         try:
             topic = _topic_to_grow(state, wanted)
-            before = len(topic.partitions)
-            _check_budget(wanted.count - before, budget)
+            old_count = len(topic.partitions)
+            _check_budget(wanted.count - old_count, budget)
             layout = _assign_added_partitions(
                 state, topic, wanted, command.placement_seed + number, command.full_broker_ids
             )
@@ -372,7 +380,7 @@ def create_partitions(state: ClusterState, command: pb.CreatePartitions) -> Deci
         if not command.validate_only:
             leader_epoch = first_epochs.get(topic.name, 0)
             records += _records_of_new_partitions(
-                state, topic.topic_id, before, layout, leader_epoch
+                state, topic.topic_id, old_count, layout, leader_epoch
             )
     return Decision(result, records)
 
@@ -389,14 +397,18 @@ def added_partition_records(
     `budget`.
     """
     _check_budget(count, budget)
-    before = len(topic.partitions)
+    old_count = len(topic.partitions)
     layout = _assign_added_partitions(
-        state, topic, pb.NewPartitions(count=before + count), seed, full_ids
+        state, topic, pb.NewPartitions(count=old_count + count), seed, full_ids
     )
-    return _records_of_new_partitions(state, topic.topic_id, before, layout, leader_epoch=0)
+    return _records_of_new_partitions(state, topic.topic_id, old_count, layout, leader_epoch=0)
 
 
 def _topic_to_grow(state: ClusterState, wanted: pb.NewPartitions) -> TopicMetadata:
+    """Return the topic to which partitions are to be added.
+
+    Raises ProtocolError if it cannot grow to that count.
+    """
     topic = state.topic_named(wanted.name)
     if topic is None:
         raise ProtocolError(
@@ -418,6 +430,7 @@ def _topic_to_grow(state: ClusterState, wanted: pb.NewPartitions) -> TopicMetada
             f"The topic {wanted.name} currently has {before} partition(s); {wanted.count} would "
             "not be an increase. A topic cannot shrink.",
         )
+    # A mirrored topic is read-only.
     state.check_writable(topic.topic_id, "its partitions")
     return topic
 
@@ -429,16 +442,16 @@ def _assign_added_partitions(
     seed: int,
     full_ids: Collection[int],
 ) -> list[tuple[int, ...]]:
-    before = len(topic.partitions)
+    old_count = len(topic.partitions)
     factor = topic.replication_factor
     if not wanted.assigned:
         return _place_partitions(
-            state, topic.partitions, wanted.count - before, factor, seed, full_ids
+            state, topic.partitions, wanted.count - old_count, factor, seed, full_ids
         )
-    if len(wanted.assignments) != wanted.count - before:
+    if len(wanted.assignments) != wanted.count - old_count:
         raise ProtocolError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-            f"Attempted to add {wanted.count - before} additional partition(s), but only "
+            f"Attempted to add {wanted.count - old_count} additional partition(s), but only "
             f"{len(wanted.assignments)} assignment(s) were specified.",
         )
     return _validated_assignment(state, wanted.assignments, factor)

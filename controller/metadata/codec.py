@@ -570,7 +570,11 @@ def record_from_message(message: pb.Record) -> Record:
 
 
 def decode_records(messages: Iterable[pb.Record], records: list[Record]) -> Steps[None]:
-    """Append the records of `messages` to `records`. Raises as `record_from_message` does."""
+    """Append the records of `messages` to `records`. Raises as `record_from_message` does.
+
+    This generator yields after about RECORDS_PER_STEP records, so that the caller can let other
+    tasks run.
+    """
     decoded = 0
     for message in messages:
         if decoded >= RECORDS_PER_STEP:
@@ -626,6 +630,10 @@ def decode_snapshot(data: bytes) -> tuple[ClusterState, int]:
 def _decode_partitions(
     message: pb.PartitionsRecord,
 ) -> Steps[tuple[Uuid, tuple[PartitionMetadata, ...]]]:
+    """Decode a topic's partitions in steps, and return (topic id, partitions).
+
+    `run_all_steps` runs this generator without a pause.
+    """
     topic_id = message.topic_id
     partitions: list[PartitionMetadata] = []
     yield from steps_for_each(

@@ -52,6 +52,7 @@ class MirrorLink:
 
     name: str
     bootstrap: tuple[str, ...]
+    """The bootstrap servers of the source cluster."""
     source_cluster_id: str
     security: MirrorSecurity = field(default_factory=MirrorSecurity)
     topics: tuple[str, ...] = ()

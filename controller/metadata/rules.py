@@ -80,6 +80,7 @@ _KAFKA_SETTINGS: Final[Mapping[str, frozenset[str]]] = {
     ),
     GROUP: frozenset(GROUP_CONFIGS) - {SESSION_TIMEOUT_MS, HEARTBEAT_INTERVAL_MS},
 }
+"""The settings that need `Level.KAFKA_SETTINGS`, by the kind of resource."""
 _LEVEL_BY_RUN_TIME_SETTING: Final[Mapping[str, int]] = {
     DEMOTED.name: Level.DEMOTED_BROKERS,
     CORDONED_LOG_DIRS.name: Level.CORDONED_DIRECTORIES,

@@ -81,6 +81,9 @@ def replay_atomically(
 
 
 def _is_small(state: ClusterState, records: Sequence[Record]) -> bool:
+    """Return whether the records are few enough, and free few enough partitions, to be replayed in
+    one step.
+    """
     if len(records) > RECORDS_PER_STEP:
         return False
     freed = 0

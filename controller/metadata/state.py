@@ -240,10 +240,14 @@ class MoveReason(IntEnum):
 
     NONE = 0
     REPLACE = 1
+    """Healing replaces the replica of a dead broker."""
     FILL = 2
+    """Healing gives a broker its share of the replicas."""
     DRAIN = 3
     REQUESTED_FILL = 4
+    """An operator has asked to give a broker its share of the replicas."""
     FACTOR = 5
+    """An operator has changed the topic's replication factor."""
     REBALANCE = 6
 
     @property
@@ -667,6 +671,7 @@ class ArchiveHead:
     """
 
     generation: int
+    """The sequence number of the manifest. It rises with each commit."""
     manifest_key: str
 
 
@@ -863,9 +868,15 @@ class ClusterState:
         return f"{self.topics[partition.topic_id].name}-{partition.index}"
 
     def directory_of(self, partition: PartitionMetadata, broker_id: int) -> ReplicaDirectory | None:
+        """Return the stored log directory of a replica, or None if none is stored."""
         return self.replica_directories.get((partition.topic_id, partition.index, broker_id))
 
     def active_goals(self) -> list[Goal]:
+        """Return the unfinished goals.
+
+        A *goal* is a stored target for the placement of replicas, such as draining a broker
+        (goals.py).
+        """
         return [goal for goal in self.goals.values() if goal.state is GoalState.ACTIVE]
 
     def undeletable_topics(self) -> Iterator[tuple[DeletedTopic, Undeletion]]:
@@ -883,7 +894,11 @@ class ClusterState:
         return [topic for topic in mirrored if topic.link == name and topic.topic_id in self.topics]
 
     def is_mirrored(self, topic_id: Uuid) -> bool:
-        """Return whether only a mirror link may change the topic."""
+        """Return whether only a mirror link may change the topic.
+
+        A *mirror link* copies topics from another cluster. The copies are read-only until they are
+        *promoted*.
+        """
         mirrored = self.mirrored_topics.get(topic_id)
         return mirrored is not None and mirrored.state is not MirrorState.PROMOTED
 
@@ -934,10 +949,10 @@ class ClusterState:
     def cut_off_accounts(self, principal: str) -> list[Account]:
         """Return the accounts whose cut-offs apply to a principal, including lifted ones."""
         key = self.normalized_principal(principal)
-        found = map(self.accounts.get, sorted(self.cut_off_addresses.get(key, (principal,))))
+        accounts = map(self.accounts.get, sorted(self.cut_off_addresses.get(key, (principal,))))
         return [
             account
-            for account in found
+            for account in accounts
             if account and self.normalized_principal(account.principal) == key
         ]
 
@@ -1110,6 +1125,10 @@ class ClusterState:
                 assert_never(record)
 
     def _replay_account(self, account: Account) -> None:
+        """Store the account, or remove it if it is empty.
+
+        Then update the index of email addresses.
+        """
         principal = account.principal
         if account == Account(principal):
             self.accounts.pop(principal, None)
@@ -1133,10 +1152,14 @@ class ClusterState:
             del self.archive_floors[key]
 
     def _forget_directories_of(self, broker_id: int) -> None:
+        """Remove the stored log directories of all replicas on this broker."""
         for key in [key for key in self.replica_directories if key[2] == broker_id]:
             del self.replica_directories[key]
 
     def _forget_directories(self, partition: PartitionMetadata, remaining: tuple[int, ...]) -> None:
+        """Remove the stored log directories of the partition's replicas that are not in
+        `remaining`.
+        """
         for broker_id in partition.replicas:
             if broker_id not in remaining:
                 self.replica_directories.pop((partition.topic_id, partition.index, broker_id), None)

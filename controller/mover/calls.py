@@ -72,14 +72,18 @@ def _move_status(
     The metadata shows whether a goal has ended. Everything else comes from `outcome`, the result of
     the mover's last planning round.
     """
-    known = {} if outcome is None else outcome.goals
-    unknown = Progress(obstacles=(PLANNING_FAILED,), is_blocked=True) if has_failed else None
+    progress_by_goal = {} if outcome is None else outcome.goals
+    default_progress = (
+        Progress(obstacles=(PLANNING_FAILED,), is_blocked=True) if has_failed else None
+    )
     goals = tuple(
         GoalStatus(
             requests.describe_goal(state, goal),
             goal.state.name.lower(),
             goal.rate,
-            known.get(goal, unknown) if goal.state is GoalState.ACTIVE else None,
+            progress_by_goal.get(goal, default_progress)
+            if goal.state is GoalState.ACTIVE
+            else None,
         )
         for goal in state.goals.values()
         if not goal.is_from_healing
@@ -88,6 +92,7 @@ def _move_status(
 
 
 async def _set_goals(mover: Mover, arguments: Arguments, commits: bool) -> Sequence[Change]:
+    """Plan a round with the operator's goals, and return the moves that they need."""
     await mover.refresh_reports()
     goals = await compute_in_thread(partial(requests.goals_of, mover.state.copy(), arguments))
     outcome = await mover.run_round(goals, commits=commits)
@@ -135,6 +140,10 @@ async def _plan_and_commit(
     arguments: Arguments,
     commits: bool,
 ) -> T:
+    """Build a command with `request` from fresh disk reports, and commit it if `commits` is true.
+
+    Returns the second result of `request`, which describes the command's effects.
+    """
     await mover.refresh_reports()
     state, reports = mover.state.copy(), mover.reports()
     command, result = await compute_in_thread(

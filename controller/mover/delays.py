@@ -42,10 +42,12 @@ from ottla.core.text.units import time_text
 from ottla.protocol.calls.healing import Obstacle
 
 STALLED_MS: Final = 600_000
+"""A copy or a proof without progress for this time is reported as an obstacle."""
 REPORTED_DELAYS_MAX: Final = 10
 """The most waiting texts, and the most obstacles, that are reported. All problems of a node must
 fit into one string of Kafka's protocol.
 """
+# "The doctor" in these texts is the command `ottla doctor`.
 _STALLED_OBSTACLE: Final = Obstacle.with_steps(
     "the new replicas of {} do not catch up",
     manual_step(Action.WAIT, "resolve the other findings of the doctor"),
@@ -74,6 +76,7 @@ class NoLeaderObstacle:
     def obstacle(
         self, current: PlanningRound, partitions: Collection[PartitionMetadata]
     ) -> Obstacle:
+        """Return the cause and the remedy for these partitions."""
         cause, repair = "no live replica is known to have all records of {}", []
         if unable := sorted(self.unable):
             cause += f", and a disk or log of {brokers_text(unable)} has failed or is missing"
@@ -108,6 +111,7 @@ class MoveDelays:
         self._partitions.setdefault(delay, set()).update(partitions)
 
     def explain(self, moving: Iterable[PartitionMetadata]) -> None:
+        """Record the delay of each moving partition that has one."""
         for partition in moving:
             if (delay := _delay_of(self._round, partition)) is not None:
                 self.add(delay, partition)
@@ -142,24 +146,28 @@ class MoveDelays:
         """
         history = self._round.history
         for broker_id, at_ms in sorted(history.retry_at_ms.items()):
-            left = time_text((at_ms - history.now_ms) / 1000)
-            self.add(f"broker {broker_id} could not store a replica, and receives none for {left}")
+            time_left = time_text((at_ms - history.now_ms) / 1000)
+            self.add(
+                f"broker {broker_id} could not store a replica, and receives none for {time_left}"
+            )
         for (broker_id, _), at_ms in sorted(history.barred_until_ms.items()):
-            left = time_text((at_ms - history.now_ms) / 1000)
+            time_left = time_text((at_ms - history.now_ms) / 1000)
             self.add(
                 f"a disk of broker {broker_id} could not store a replica, and receives none for "
-                f"{left}"
+                f"{time_left}"
             )
 
     @property
     def waiting(self) -> tuple[str, ...]:
+        """The texts of the delays that need no operator, with the partitions' names filled in."""
         texts = [delay for delay in self._partitions if isinstance(delay, str)]
         return tuple(self._with_names(text, text) for text in texts[:REPORTED_DELAYS_MAX])
 
     @property
     def obstacles(self) -> tuple[Obstacle, ...]:
-        found = [delay for delay in self._partitions if not isinstance(delay, str)]
-        return tuple(map(self._with_partition_names, found[:REPORTED_DELAYS_MAX]))
+        """The delays that need an operator, with the partitions' names filled in."""
+        blocking_delays = [delay for delay in self._partitions if not isinstance(delay, str)]
+        return tuple(map(self._with_partition_names, blocking_delays[:REPORTED_DELAYS_MAX]))
 
     def _with_partition_names(self, delay: Obstacle | NoLeaderObstacle) -> Obstacle:
         """Return the obstacle with the names of its partitions in its cause and its commands."""
@@ -231,6 +239,7 @@ def records_at_risk(
     verifier = verifier_of(state, partition)
     if verifier is None or broker_id not in leaving_replicas(state, partition):
         return None
+    # An unmatched replica has not been in sync since an unclean election.
     if broker_id in partition.unmatched_replicas:
         return "records from before an unclean election"
     needed = disks.needed_replicas(partition, verifier)
@@ -241,6 +250,7 @@ def records_at_risk(
 
 
 def _delay_of(current: PlanningRound, partition: PartitionMetadata) -> Delay | None:
+    """Return why the partition's move is delayed, or None if it is making progress."""
     if partition.leader_id is None:
         return NoLeaderObstacle.of(current, partition)
     state = current.state
@@ -249,6 +259,7 @@ def _delay_of(current: PlanningRound, partition: PartitionMetadata) -> Delay | N
             return _needed_replica_delay(current, partition, broker_id, records)
     if (verifier := verifier_of(state, partition)) is not None:
         return _verification_delay(current, partition, verifier)
+    # From this `metadata.version` on, a move waits only for the replicas that it adds.
     moves_in_steps = finalized_level(state) >= Level.MOVES_IN_STEPS
     if moves_in_steps and not partition.copying_replicas:
         return _min_isr_delay(current, partition)
@@ -284,6 +295,10 @@ def proof_progress_by_verifier(current: PlanningRound) -> dict[int, set[Hashable
 def _verification_delay(
     current: PlanningRound, partition: PartitionMetadata, verifier_id: int
 ) -> str | Obstacle:
+    """Return the delay of a move that waits for its proof.
+
+    A failed or stalled proof is an obstacle.
+    """
     history = current.history
     if failure := current.disks.needed_replicas(partition, verifier_id).failure:
         why = escape_braces(failure)
@@ -319,6 +334,7 @@ def _min_isr_delay(current: PlanningRound, partition: PartitionMetadata) -> str 
 def _needed_replica_delay(
     current: PlanningRound, partition: PartitionMetadata, broker_id: int, records: str
 ) -> str | Obstacle:
+    """Return the delay of a move whose leaving replica may have the only copy of `records`."""
     if broker_id in partition.unmatched_replicas and not _unavailable_replica_delay(
         current, partition, broker_id
     ):
@@ -336,6 +352,9 @@ def _needed_replica_delay(
 def _unavailable_replica_delay(
     current: PlanningRound, partition: PartitionMetadata, broker_id: int
 ) -> str | Obstacle | None:
+    """Return the delay that this broker causes if it is down or cannot store its replica, or else
+    None.
+    """
     if broker_id not in current.live:
         cause = f"the move of {{}} needs broker {broker_id}, which is down"
         if not current.is_gone(broker_id):

@@ -38,14 +38,15 @@ class DiskReports:
     def size_bytes(self, partition: PartitionMetadata) -> int:
         """Return the size of the partition's largest local in-sync log.
 
-        A partition of unknown size generally counts as large as the largest partition of the
-        cluster.
+        If no in-sync replica has reported, assume the size of the cluster's largest partition.
+        There are two exceptions: a partition without a leader has the size of its largest reported
+        log, and a new partition counts as empty.
         """
         if (size := self._sizes.get((partition.topic_id, partition.index))) is not None:
             return size
         if partition.leader_id is None:
-            known = (b for b in partition.replicas if self._directories(b))
-            logs = (self._logs.get((b, partition.topic_id, partition.index)) for b in known)
+            reporting_ids = (b for b in partition.replicas if self._directories(b))
+            logs = (self._logs.get((b, partition.topic_id, partition.index)) for b in reporting_ids)
             return max((log.size_bytes for log in logs if log is not None), default=0)
         is_new = partition.partition_epoch == 0 and partition.leader_id in self.reports
         return 0 if is_new else self._largest_bytes
@@ -101,8 +102,8 @@ class DiskReports:
         """
         if broker_id not in partition.offline_replicas:
             return False
-        known = self.directory_of(state, partition, broker_id)
-        spaces = self._directories(broker_id) if known is None else [known]
+        directory = self.directory_of(state, partition, broker_id)
+        spaces = self._directories(broker_id) if directory is None else [directory]
         return any(space.health == pb.DIRECTORY_HEALTH_FAILED for space in spaces)
 
     def has_several_directories(self, broker_id: int) -> bool:

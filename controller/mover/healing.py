@@ -41,9 +41,15 @@ left to copy.
 
 
 class Healing:
-    """Plans the self-healing moves of one planning round."""
+    """Plans the self-healing moves of one planning round.
+
+    `current` is that round (planning.py). A *delay* is a reason why healing waits, and an
+    `Obstacle` is a delay that needs an operator (delays.py). In their texts, `{}` stands for the
+    names of the affected partitions.
+    """
 
     def __init__(self, current: PlanningRound) -> None:
+        # Whether the brokers should be asked for reports of their disks and log sizes.
         self.needs_reports = False
         self._round = current
         self._state = current.state
@@ -52,6 +58,7 @@ class Healing:
         self._dead = current.dead
         self._down = current.absent_ms.keys() - current.dead
         receivers = current.live - current.drained - current.brokers_with_goal(GoalKind.FILL)
+        # A cordoned broker has closed all its log directories to new replicas.
         self._brokers_to_fill = {
             b for b in receivers - current.cordoned if current.state.brokers[b].awaits_fill
         }
@@ -59,6 +66,7 @@ class Healing:
             partition for partition in current.moving if partition.move_reason.is_from_healing
         ]
         self._copying = [(p, b) for p, b in current.copying if p.move_reason.is_from_healing]
+        # A function that returns how many bytes healing may add to a disk.
         self._limit = percent_limit(current.policy.disk_percent_max)
         self._delays = MoveDelays(current)
 
@@ -84,12 +92,19 @@ class Healing:
 
         A new active controller restarts its timers, and would otherwise wait the whole healing
         delay again.
+
+        A *goal* is a stored target for the placement of replicas. This one says that the broker's
+        replicas are to be replaced.
         """
         if finalized_level(self._state) >= Level.GOALS:
             for broker_id in sorted(self._dead - self._round.brokers_with_goal(GoalKind.REPLACE)):
                 self._round.record(Goal(GoalKind.REPLACE, broker_id), GoalState.ACTIVE)
 
     def _end_goals(self) -> None:
+        """End healing's goals for brokers that have returned or have no replicas left.
+
+        If healing is off, end all its goals.
+        """
         for goal in self._round.goals:
             if not goal.is_from_healing:
                 continue
@@ -99,9 +114,10 @@ class Healing:
                 self._round.record(goal, GoalState.REACHED)
 
     def _note_countdowns(self) -> None:
+        """Report for each broker that is down how soon it counts as dead."""
         for broker_id in sorted(self._down):
-            left = time_text((self._policy.delay_ms - self._round.absent_ms[broker_id]) / 1000)
-            self._delays.add(f"broker {broker_id} is down, and counts as dead in {left}")
+            time_left = time_text((self._policy.delay_ms - self._round.absent_ms[broker_id]) / 1000)
+            self._delays.add(f"broker {broker_id} is down, and counts as dead in {time_left}")
         if self._dead or self._brokers_to_fill:
             self._delays.note_rejections()
 
@@ -113,6 +129,7 @@ class Healing:
         if is_paused(self._state):
             cause = f"it is paused, and the replicas of {brokers_text(self._dead)} are missing"
             steps = [command_step("run {}", "healing", "resume")]
+        # The outage was seen in this very round, so it is still going on.
         elif outage_ms == now_ms:
             absent = brokers_text(self._round.absent_ms)
             cause = f"{absent} are down together, which looks like an outage"
@@ -141,6 +158,7 @@ class Healing:
                 current.cancel(partition, f"{brokers_text(partition.replaced_replicas)} returned")
 
     def _replace(self) -> None:
+        """Begin the moves that replace dead brokers' replicas, or record why none can begin."""
         current = self._round
         if not self._dead:
             return
@@ -184,6 +202,7 @@ class Healing:
         self._delays.add(obstacle, *movable)
 
     def _fill_new_brokers(self) -> None:
+        """Begin the moves that fill new brokers, and mark those with their share as filled."""
         current = self._round
         if not self._brokers_to_fill:
             return
@@ -258,6 +277,9 @@ class Healing:
         )
 
     def _has_dead_broker_returned(self, partition: PartitionMetadata) -> bool:
+        """Return whether a replacement is needless, because all original replicas are in sync
+        again.
+        """
         return (
             partition.move_reason is MoveReason.REPLACE
             and {*partition.original_replicas} <= {*partition.isr}
@@ -335,6 +357,7 @@ class Healing:
             )
             for partition in self._moving[:MOVES_MAX]
         )
+        # The first state whose value is not empty or false applies.
         states = {
             "paused": is_paused(self._state),
             "blocked": obstacles,

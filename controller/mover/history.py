@@ -67,6 +67,10 @@ class MoverHistory:
         return copy.copy(self)
 
     def on_brokers(self, state: ClusterState, with_replicas: Set[int], now_ms: int) -> None:
+        """Advance the time, and record which brokers are absent, fenced or newly live.
+
+        `with_replicas` contains the ids of all brokers that have a replica.
+        """
         self.now_ms = now_ms
         live = {(b.broker_id, b.broker_epoch) for b in state.brokers.values() if b.active}
         if live - self._live:
@@ -85,7 +89,9 @@ class MoverHistory:
             self.last_outage_ms = now_ms
 
     def on_full_disks(self, broker_ids: Set[int], directories: Set[tuple[int, Uuid]]) -> None:
-        """Record that these brokers and directories cannot store a replica that a goal adds."""
+        """Record that these brokers and directories cannot store a replica that the mover has
+        added.
+        """
         barred = {key: ms for key, ms in self.barred_until_ms.items() if ms > self.now_ms}
         self.barred_until_ms = barred | dict.fromkeys(directories, self.now_ms + RETRY_MS)
         self.retry_at_ms = {b: ms for b, ms in self.retry_at_ms.items() if ms > self.now_ms}
@@ -114,6 +120,7 @@ class MoverHistory:
         self._proofs = proofs
 
     def on_reports_needed(self, *, is_asking: bool) -> None:
+        """Record whether the controller is asking the brokers for disk reports."""
         if not is_asking:
             self.reports_requested_since_ms = None
         elif self.reports_requested_since_ms is None:

@@ -110,6 +110,7 @@ class Mover:
         return HealingStatus("paused" if paused else "waiting", last.moves)
 
     def problems(self) -> Iterator[Problem]:
+        """Yield the problems that block healing or a move until an operator acts."""
         healing_obstacles = self.healing_status.obstacles
         for obstacle in healing_obstacles:
             yield Problem.with_steps(
@@ -165,12 +166,18 @@ class Mover:
         )
 
     async def _run_rounds(self, controller_epoch: int) -> None:
+        # Import the planner in a thread, so that the import does not block the event loop.
+        """Run rounds while there is work and this controller epoch lasts."""
         await compute_in_thread(partial(import_module, "controller.mover.rounds"))
-        offset = None
+        planned_offset = None
         while self._active.controller_epoch == controller_epoch and self._has_work():
             began_ms = self._clock.now_ms()
-            if self.outcome is None or not self.outcome.is_idle or offset != self._image.offset:
-                offset = self._image.offset
+            if (
+                self.outcome is None
+                or not self.outcome.is_idle
+                or planned_offset != self._image.offset
+            ):
+                planned_offset = self._image.offset
                 await self._try_round()
             pause_ms = min(PAUSE_TO_WORK_RATIO * (self._clock.now_ms() - began_ms), PAUSE_MS_MAX)
             pause_ms = max(pause_ms, self._settings.healing_round_ms)
@@ -182,6 +189,10 @@ class Mover:
         self._history, self._now_ms = MoverHistory(), 0
 
     async def _try_round(self) -> None:
+        """Run one round and log its errors.
+
+        Then ask for the disk reports that the next round needs.
+        """
         try:
             await self.run_round()
         except (ProtocolError, ProposalLost) as error:
@@ -223,6 +234,9 @@ class Mover:
     async def commit(self, command: pb.Command, planned_on: ClusterState) -> pb.Result:
         """Propose a command, and return its result. Raises the command's ProtocolError, or
         ProposalLost.
+
+        `planned_on` is the state from which the command was planned. The command carries that
+        state's controller epoch.
         """
         command.controller_epoch = planned_on.controller_epoch
         result = await self._propose(command, PROPOSAL_TIMEOUT_MS)
@@ -284,14 +298,15 @@ class Mover:
         before = self.reports()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(wait_ms_max / 1000):
-                asked = set()
+                asked_sessions = set()
                 while self._lacks_newer_report(before):
                     for session in self._sessions.all():
-                        if session not in asked:
-                            asked.add(session)
+                        if session not in asked_sessions:
+                            asked_sessions.add(session)
                             session.request_disk_report()
                     await self._sessions.changed.wait()
 
     def _lacks_newer_report(self, before: dict[int, control_pb2.DiskReport]) -> bool:
+        """Return whether any live broker has sent no report since those in `before`."""
         reports, live = self.reports(), filter(self.state.is_active, self.state.brokers)
         return any(b not in reports or reports[b] is before.get(b) for b in live)

@@ -8,6 +8,10 @@ broker. The active controller plans again in each *round* (planning.py), which t
 Goals of one kind are planned together, so that one drain does not move replicas onto another
 drained broker. The order is: replication factors, drains, fills, and a rebalance. Replication
 factors come first, because a lower factor may make a drain possible.
+
+`Wishes` are the options of the placement planner. A *delay* is a reason why a goal waits, and an
+`Obstacle` is a delay that needs an operator (delays.py). In their texts, `{}` stands for the names
+of the affected partitions.
 """
 
 from __future__ import annotations
@@ -78,6 +82,7 @@ class GoalPlan:
 def progress_of(
     current: PlanningRound, partitions: Sequence[PartitionMetadata], delays: MoveDelays
 ) -> Progress:
+    """Return what these partitions still have to copy, and what they wait for."""
     bytes_left = sum(
         current.disks.bytes_left(partition, broker_id)
         for partition in partitions
@@ -109,13 +114,14 @@ class OperatorGoals:
         )
 
     def decide(self) -> list[GoalPlan]:
+        """Add the moves of all goals to the round's command, and return the plan of each goal."""
         self._cancel_moves()
         factors = self._plans_of_kind(GoalKind.FACTOR)
         for factor in dict.fromkeys(goal_plan.goal.replication_factor for goal_plan in factors):
-            same = [
+            plans_with_factor = [
                 goal_plan for goal_plan in factors if goal_plan.goal.replication_factor == factor
             ]
-            self._place_replicas(same, Wishes(factor, keep=True))
+            self._place_replicas(plans_with_factor, Wishes(factor, keep=True))
         self._place_replicas(
             self._plans_of_kind(GoalKind.DRAIN, GoalKind.REMOVE), Wishes(keep=True)
         )
@@ -134,6 +140,7 @@ class OperatorGoals:
         return [goal_plan for goal_plan in self._goal_plans if goal_plan.goal.kind in kinds]
 
     def _cancel_moves(self) -> None:
+        """Cancel the running moves that cannot end, or that a newer goal has made needless."""
         current = self._round
         draining = current.brokers_with_goal(GoalKind.DRAIN, GoalKind.REMOVE)
         filling = current.brokers_with_goal(GoalKind.FILL)
@@ -168,17 +175,21 @@ class OperatorGoals:
             if not goal_plan.unfinished:
                 self._finish_goal(goal_plan)
             elif movable := self._movable_partitions(goal_plan):
-                is_early = (
+                awaits_reports = (
                     goal_plan.delays.note_missing_reports() and current.awaits_missing_reports
                 )
-                if not is_early:
+                if not awaits_reports:
                     misplaced[goal_plan.goal] = movable
         if not misplaced:
             return
         emptied = current.brokers_with_goal(GoalKind.DRAIN, GoalKind.REMOVE)
         brokers = current.brokers(most_of_free_space, emptied)
-        wanted = {partition for partitions in misplaced.values() for partition in partitions}
-        planned = current.plan(wanted.__contains__, brokers, replace(wishes, partial=True))
+        partitions_to_move = {
+            partition for partitions in misplaced.values() for partition in partitions
+        }
+        planned = current.plan(
+            partitions_to_move.__contains__, brokers, replace(wishes, partial=True)
+        )
         targets = {partition: change.after for partition, change in planned}
         obstacle = None
         for goal_plan in goal_plans:
@@ -187,7 +198,7 @@ class OperatorGoals:
                 _replicas_fulfil_goal(goal_plan.goal, targets.get(p, p.target_replicas))
                 for p in goal_partitions
             ):
-                obstacle = obstacle or self._placement_obstacle(wanted, brokers, wishes)
+                obstacle = obstacle or self._placement_obstacle(partitions_to_move, brokers, wishes)
                 goal_plan.refuse(self._with_down_broker_remedies(obstacle, goal_plan.goal))
                 goal_plan.delays.note_rejections()
         self._begin_moves(goal_plans, planned)
@@ -269,7 +280,9 @@ class OperatorGoals:
         )
 
     def _finish_goal(self, goal_plan: GoalPlan) -> None:
+        """Mark a goal without unfinished partitions as reached, or record what it waits for."""
         goal = goal_plan.goal
+        # The broker may still have logs that it renamed out of use after an unclean election.
         if (obstacle := folder_obstacle(self._round.state, goal.broker_id)) is not None:
             goal_plan.delays.add(replace(obstacle, cause=escape_braces(obstacle.cause)))
         elif goal.kind is GoalKind.REMOVE and not self._has_stopped(goal.broker_id):
@@ -280,6 +293,9 @@ class OperatorGoals:
             self._round.record(goal, GoalState.REACHED)
 
     def _has_stopped(self, broker_id: int | None) -> bool:
+        """Return whether the broker is unregistered, has shut down, or has been fenced for
+        STOPPED_AFTER_MS.
+        """
         history = self._round.history
         broker = None if broker_id is None else self._round.state.brokers.get(broker_id)
         if broker is None or not broker.fenced:
@@ -290,28 +306,38 @@ class OperatorGoals:
     # ---- fills and a rebalance
 
     def _fill(self, goal_plans: Sequence[GoalPlan]) -> None:
+        """Plan the moves of all fills.
+
+        If no move is left, end each goal or record why it cannot end.
+        """
         current = self._round
-        ready = {
+        fillable_plans = {
             broker_id: goal_plan
             for goal_plan in goal_plans
             if (broker_id := goal_plan.goal.broker_id) is not None
             and self._can_fill(goal_plan, broker_id)
         }
-        if not ready:
+        if not fillable_plans:
             return
-        if planned := self._plan_moves_from_gone_brokers(ready.keys()):
-            self._begin_moves([*ready.values()], planned)
-            if any(goal_plan.planned for goal_plan in ready.values()):
+        if planned := self._plan_moves_from_gone_brokers(fillable_plans.keys()):
+            self._begin_moves([*fillable_plans.values()], planned)
+            if any(goal_plan.planned for goal_plan in fillable_plans.values()):
                 return
-        wishes = Wishes(fill=frozenset(ready), partial=True)
+        wishes = Wishes(fill=frozenset(fillable_plans), partial=True)
         planned = current.plan(current.is_steady, current.brokers(most_of_free_space), wishes)
-        self._begin_moves([*ready.values()], planned)
-        busy = {broker_id for broker_id, goal_plan in ready.items() if goal_plan.unfinished}
-        if planned or len(busy) == len(ready) or (busy and not current.knows_directories):
+        self._begin_moves([*fillable_plans.values()], planned)
+        receiving_ids = {
+            broker_id for broker_id, goal_plan in fillable_plans.items() if goal_plan.unfinished
+        }
+        if (
+            planned
+            or len(receiving_ids) == len(fillable_plans)
+            or (receiving_ids and not current.knows_directories)
+        ):
             return
-        full = current.brokers_short_of_space(ready.keys(), most_of_free_space)
-        for broker_id, goal_plan in ready.items():
-            if busy:
+        full = current.brokers_short_of_space(fillable_plans.keys(), most_of_free_space)
+        for broker_id, goal_plan in fillable_plans.items():
+            if receiving_ids:
                 # Called only to record the running moves for which this fill waits.
                 self._check_cluster_steady(goal_plan)
             elif broker_id in full:
@@ -363,6 +389,10 @@ class OperatorGoals:
         return chosen
 
     def _can_fill(self, goal_plan: GoalPlan, broker_id: int) -> bool:
+        """Return whether the fill can be planned in this round.
+
+        If not, record the reason in `goal_plan`.
+        """
         if broker_id not in self._round.live:
             start = manual_step(Action.START_NODE, "start it first", node_ids=[broker_id])
             steps = [start]
@@ -399,6 +429,7 @@ class OperatorGoals:
         limit, wishes = most_of_free_space, Wishes(partial=True)
         if planned := current.plan(current.is_steady, current.brokers(limit), wishes):
             self._begin_moves([goal_plan], planned)
+        # A broker or disk recently failed to store a replica, and receives none for a while.
         elif current.history.retry_at_ms or current.history.barred_until_ms:
             goal_plan.delays.note_rejections()
         elif full := current.receivers_if_disks_cleared(current.live, limit, wishes):
@@ -414,6 +445,7 @@ class OperatorGoals:
         goal_plan.delays.explain(goal_plan.unfinished)
         if (
             current.knows_directories
+            # A silent broker is live, but has sent no recent disk report.
             and not current.silent
             and goal_plan.progress(current).is_blocked
         ):
@@ -449,23 +481,31 @@ class OperatorGoals:
     # ---- moves
 
     def _begin_moves(self, goal_plans: Sequence[GoalPlan], planned: PlannedMoves) -> None:
+        """Begin the planned moves that advance these goals, until MOVES_MAX moves are copying.
+
+        The other moves only reserve their space. Partitions with the smallest ISR come first.
+        """
         planned = self._round.choose_disks(planned, most_of_free_space)
         for partition, change in sorted(planned, key=lambda pair: len(pair[0].isr)):
-            served = [
+            advanced_plans = [
                 goal_plan
                 for goal_plan in goal_plans
                 if _advances_goal(goal_plan.goal, partition, change)
             ]
-            for goal_plan in served:
+            for goal_plan in advanced_plans:
                 goal_plan.planned.append((partition, change))
-            if not served or (change.added and self._copy_count >= MOVES_MAX):
+            if not advanced_plans or (change.added and self._copy_count >= MOVES_MAX):
                 self._round.reserve(partition, change.after)
                 continue
             self._copy_count += bool(change.added)
-            kind = served[0].goal.kind
+            kind = advanced_plans[0].goal.kind
             why = f"an operator has stated the goal '{kind.name.lower()}'"
             self._round.move(
-                partition, change.after, _MOVE_REASON_BY_GOAL[kind], why, _lowest_rate(served)
+                partition,
+                change.after,
+                _MOVE_REASON_BY_GOAL[kind],
+                why,
+                _lowest_rate(advanced_plans),
             )
 
     def _update_rates(self) -> None:
@@ -531,6 +571,7 @@ def _advances_goal(goal: Goal, partition: PartitionMetadata, change: Change) -> 
 
 
 def _lowest_rate(goal_plans: Sequence[GoalPlan]) -> int | None:
+    """Return the lowest throttle of these goals in bytes per second, or None if they have none."""
     return min(
         (goal_plan.goal.rate for goal_plan in goal_plans if goal_plan.goal.rate is not None),
         default=None,

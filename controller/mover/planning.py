@@ -9,6 +9,9 @@ one. Terms for brokers:
 - *gone*: dead or unregistered.
 - *silent*: live, but has sent no recent disk report.
 - *cordoned*: all its log directories are closed to new replicas by `cordoned.log.dirs`.
+
+A *report* lists a broker's disks and the sizes of its logs. A `SpaceLimit` returns how many bytes
+moves may add to a disk (space.py). `Wishes` are the options of the placement planner.
 """
 
 from __future__ import annotations
@@ -71,11 +74,13 @@ class PlanningRound:
     ) -> None:
         self.state = state
         self.disks = disks
+        # Whether `metadata.version` lets the controller choose the log directory of a replica.
         self.knows_directories = finalized_level(state) >= Level.DIRECTORIES
         self.policy = policy
         self.history = history
         self.partitions = [*state.partitions()]
         self.moving = [partition for partition in self.partitions if partition.is_reassigning]
+        # A (partition, broker id) pair for each added replica that is not in sync yet.
         self.copying = [
             (partition, b) for partition in self.moving for b in partition.copying_replicas
         ]
@@ -88,6 +93,7 @@ class PlanningRound:
         self.goals = [*{goal.key: goal for goal in (*active, *stated)}.values()]
         self.live = {b for b in state.brokers if state.is_active(b)}
         self.silent = self.live - disks.reports.keys()
+        # For how long each absent broker has been absent.
         self.absent_ms = {b: now_ms - ms for b, ms in history.absent_since_ms.items()}
         self.dead = {b for b, ms in self.absent_ms.items() if ms >= policy.delay_ms}
         self.dead |= self.brokers_with_goal(GoalKind.REPLACE) & self.absent_ms.keys()
@@ -96,6 +102,7 @@ class PlanningRound:
             drained_brokers(state) - {goal.broker_id for goal in stated}
         )
 
+        # `premises` are the active goals that this round's plan assumes.
         self.command = pb.PursueGoals(
             goals=map(goal_message, stated), premises=map(goal_message, active)
         )
@@ -133,6 +140,7 @@ class PlanningRound:
         return self._targets.get(self.name(partition)) or partition.target_replicas
 
     def is_planned(self, partition: PartitionMetadata) -> bool:
+        """Return whether this round has already chosen new target replicas for the partition."""
         return self.name(partition) in self._targets
 
     def is_gone(self, broker_id: int) -> bool:
@@ -169,6 +177,9 @@ class PlanningRound:
         )
 
     def _out_of_sync(self, partition: PartitionMetadata) -> tuple[int, ...]:
+        """Return the replicas outside the ISR, except full ones while the plan waits for disk
+        space.
+        """
         tolerated_full_replicas = (
             partition.full_replicas if self.should_wait_for_space(partition) else ()
         )
@@ -214,21 +225,23 @@ class PlanningRound:
         """The (partition, broker id) copies to cancel, because their disk has filled up since they
         were planned. The largest copies are chosen, until the remaining ones fit.
         """
-        known = [partition for partition in self.partitions if self.disks.is_known(partition)]
-        space, found = ClusterSpace(self.state, self.disks, known), set()
+        sized_partitions = [
+            partition for partition in self.partitions if self.disks.is_known(partition)
+        ]
+        space, overfilling = ClusterSpace(self.state, self.disks, sized_partitions), set()
         for partition, broker_id in sorted(
             self.copying, key=lambda pair: -self.disks.bytes_left(*pair)
         ):
-            left, disk = (
+            bytes_left, disk = (
                 self.disks.bytes_left(partition, broker_id),
                 space.disk_of(partition, broker_id),
             )
-            if not (left and partition.move_reason and self.disks.is_known(partition)):
+            if not (bytes_left and partition.move_reason and self.disks.is_known(partition)):
                 continue
             if disk is not None and disk.free_bytes(all_free_space) < 0:
-                disk.expected_bytes -= left
-                found.add((partition, broker_id))
-        return found
+                disk.expected_bytes -= bytes_left
+                overfilling.add((partition, broker_id))
+        return overfilling
 
     def _barred_brokers(self, partition: PartitionMetadata) -> frozenset[int]:
         """Return the brokers on which the planner must not place this partition
@@ -249,12 +262,12 @@ class PlanningRound:
     def _has_space_to_catch_up(self, partition: PartitionMetadata, broker_id: int) -> bool:
         """Return whether a replica that is to leave could stay, and catch up."""
         disk = self.space.disk_of(partition, broker_id)
-        left = (
+        bytes_left = (
             self.disks.bytes_left(partition, broker_id)
             if broker_id in partition.abandoned_replicas
             else 0
         )
-        return disk is not None and left <= disk.free_bytes(all_free_space)
+        return disk is not None and bytes_left <= disk.free_bytes(all_free_space)
 
     @property
     def is_settled(self) -> bool:
@@ -272,23 +285,23 @@ class PlanningRound:
         Any other absent broker keeps its replicas. It still counts as a member of its rack until it
         is dead or unregistered.
         """
-        known = self.state.brokers
+        registrations = self.state.brokers
         rejecting = {
             b
             for partition, b in self.copying
             if b in partition.offline_replicas
             and not self.disks.is_on_failed_disk(self.state, partition, b)
         }
-        able = self.live - rejecting - self.history.retry_at_ms.keys()
+        receiver_ids = self.live - rejecting - self.history.retry_at_ms.keys()
         return [
             Broker(
                 b,
-                known[b].rack if b in known else None,
+                registrations[b].rack if b in registrations else None,
                 free_bytes=-1,
                 is_drained=b in self.drained or b in self.cordoned or self.is_gone(b),
                 is_dead=b in emptied,
                 is_absent=b not in self.live,
-                disks=self.space.free_bytes(b, limit) if b in able else (),
+                disks=self.space.free_bytes(b, limit) if b in receiver_ids else (),
             )
             for b in sorted(self.live | self.absent_ms.keys())
         ]
@@ -381,6 +394,9 @@ class PlanningRound:
     def emptying_steps(self, broker_ids: Iterable[int], verb: str, condition: str) -> list[Step]:
         """Return the result of `remedies.emptying_steps`, cached for this round because it scans
         all partitions.
+
+        These are the steps that tell an operator to run `ottla broker drain` or `ottla broker
+        remove`, as `verb` says.
         """
         key = frozenset(broker_ids), verb, condition
         if key not in self._emptying_steps:
@@ -388,11 +404,14 @@ class PlanningRound:
         return self._emptying_steps[key]
 
     def start_or_remove_steps(self, broker_ids: Collection[int]) -> list[Step]:
-        """Return the remedy for brokers that are down, except for those that are drained now."""
-        kept = {*broker_ids} - self.brokers_with_goal(GoalKind.DRAIN, GoalKind.REMOVE)
-        if not kept:
+        """Return the remedy for brokers that are down, except for those that are being drained."""
+        undrained_ids = {*broker_ids} - self.brokers_with_goal(GoalKind.DRAIN, GoalKind.REMOVE)
+        if not undrained_ids:
             return [manual_step(Action.WAIT, f"let the drain of {brokers_text(broker_ids)} end")]
-        return [start_step(kept), *self.emptying_steps(kept, "remove", if_gone_for_good_text(kept))]
+        return [
+            start_step(undrained_ids),
+            *self.emptying_steps(undrained_ids, "remove", if_gone_for_good_text(undrained_ids)),
+        ]
 
     # ---- the command
 
@@ -461,7 +480,10 @@ class PlanningRound:
         self.move(partition, target, partition.move_reason, f"the move is cancelled: {why}")
 
     def cancel_if_impossible(self, partition: PartitionMetadata) -> bool:
-        """Cancel a move whose new replica cannot be stored, so that another broker is chosen."""
+        """Cancel a move whose new replica cannot be stored, so that another broker is chosen.
+
+        Returns whether the move was cancelled.
+        """
         unable = [
             b
             for b in partition.copying_replicas

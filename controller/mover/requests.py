@@ -39,6 +39,7 @@ _GOAL_KINDS: Final = {kind.name.lower(): kind for kind in GoalKind if kind is no
 
 
 def describe_goal(state: ClusterState, goal: Goal) -> moves.Goal:
+    """Convert a stored goal to the form that clients see, with names instead of ids."""
     topic = None if goal.topic_id is None else state.topics[goal.topic_id].name
     return moves.Goal(goal.kind.name.lower(), goal.broker_id, topic, goal.replication_factor)
 
@@ -129,17 +130,18 @@ def reassignment_command(
             raise _invalid_request(
                 f"{move.topic}-{move.partition}: a number is too large"
             ) from None
+    # Decide the command only to raise its errors early. The result is discarded.
     reassign_partitions(state, command)
     changes = []
-    for move, wanted in zip(arguments.partitions, command.partitions, strict=True):
-        before = named_partition(state, wanted.partition)
+    for move, reassignment in zip(arguments.partitions, command.partitions, strict=True):
+        before = named_partition(state, reassignment.partition)
         size = disks.size_bytes(before)
         if before.target_replicas != move.replicas:
             changes.append(
                 Change(move.topic, move.partition, before.target_replicas, move.replicas, size)
             )
-    if (lack := add_directories(state, disks, command)) is not None:
-        raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, lack)
+    if (refusal := add_directories(state, disks, command)) is not None:
+        raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, refusal)
     return pb.Command(reassign_partitions=command), changes
 
 
@@ -152,13 +154,15 @@ def add_directories(
     is not checked. Its moves wait for it.
     """
     added: defaultdict[int, list[tuple[pb.Reassignment, int]]] = defaultdict(list)
-    for wanted in command.partitions:
+    for reassignment in command.partitions:
         # An unknown partition is reported when the command is applied.
         with suppress(ProtocolError):
-            before = named_partition(state, wanted.partition)
-            for broker_id in disks.reports.keys() & {*wanted.target.replicas} - {*before.replicas}:
-                added[broker_id].append((wanted, disks.size_bytes(before)))
-    space, lack = (
+            before = named_partition(state, reassignment.partition)
+            for broker_id in disks.reports.keys() & {*reassignment.target.replicas} - {
+                *before.replicas
+            }:
+                added[broker_id].append((reassignment, disks.size_bytes(before)))
+    space, refusal = (
         ClusterSpace(state, disks, state.partitions()),
         assignment_fault(state, sorted(added)),
     )
@@ -166,11 +170,11 @@ def add_directories(
         sizes = [size for _, size in replicas]
         chosen = space.choose(broker_id, sizes, all_free_space)
         if any(size and disk is None for size, disk in zip(sizes, chosen, strict=True)):
-            lack = lack or _no_space_message(broker_id, sum(sizes), space)
-        for (wanted, size), disk in zip(replicas, chosen, strict=True):
+            refusal = refusal or _no_space_message(broker_id, sum(sizes), space)
+        for (reassignment, size), disk in zip(replicas, chosen, strict=True):
             if disk is not None and disks.has_several_directories(broker_id):
-                wanted.directories.add(broker_id=broker_id, directory_id=disk.add(size))
-    return lack
+                reassignment.directories.add(broker_id=broker_id, directory_id=disk.add(size))
+    return refusal
 
 
 def _no_space_message(broker_id: int, needed_bytes: int, space: ClusterSpace) -> str:
@@ -189,7 +193,8 @@ def give_up_replicas_command(
     state: ClusterState, disks: DiskReports, arguments: moves.Arguments
 ) -> tuple[pb.Command, list[moves.Loss]]:
     """Return the command that removes a broker's replicas although they may have the only copy of
-    some records, and a list of what may be lost. Such replicas block their moves until then.
+    some records, and a list of what may be lost. Such a replica blocks its move until it is given
+    up.
     """
     broker_id = arguments.broker_id
     if broker_id is None:

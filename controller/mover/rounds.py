@@ -43,6 +43,7 @@ class RoundOutcome:
     goals: Mapping[Goal, Progress]
     """The progress of each active goal of an operator."""
     moves: Progress
+    """The progress of all running moves, whoever began them."""
     plan: Sequence[Change]
     """The moves needed for the goals that an operator has set in this round.
 
@@ -105,6 +106,7 @@ def decide_round(
 
 
 def _check_new_goals(state: ClusterState, requested: Sequence[GoalPlan]) -> None:
+    """Raise INVALID_REPLICA_ASSIGNMENT if a goal has no complete plan and is not active yet."""
     active = {replace(goal, rate=None) for goal in state.active_goals()}
     for goal_plan in requested:
         if goal_plan.refusal is not None and replace(goal_plan.goal, rate=None) not in active:

@@ -83,8 +83,8 @@ class ClusterSpace:
     """The free space on all brokers' disks, less what the replicas of `partitions` still have to
     copy.
 
-    `barred` are directories that receive nothing, whatever their reports say. Cordoned directories
-    receive nothing either.
+    `barred` are directories that receive nothing, whatever their reports say. Directories that are
+    listed in `cordoned.log.dirs` receive nothing either.
     """
 
     def __init__(
@@ -110,6 +110,7 @@ class ClusterSpace:
     def _add_broker(self, broker_id: int, report: pb.DiskReport, barred: Set[Uuid]) -> None:
         by_file_system: dict[int, Disk] = {}
         for space in report.disks:
+            # Below `metadata.version` 30, reports have no directory ids.
             spaces = [space] if space.directory_id else report.disks
             disk = by_file_system.setdefault(space.file_system, Disk(spaces, Counter()))
             self._by_directory[broker_id, space.directory_id] = disk
@@ -160,12 +161,12 @@ class ClusterSpace:
         repeated, and each replica gets the fullest disk on which it fits.
         """
         disks = self.usable.get(broker_id, [])
-        shared = _assign_sizes_to_disks(
+        proportional_choice = _assign_sizes_to_disks(
             disks, sizes, limit, lambda free, log_count: free // (1 + log_count)
         )
         return (
-            shared
-            if all(shared)
+            proportional_choice
+            if all(proportional_choice)
             else _assign_sizes_to_disks(disks, sizes, limit, lambda free, _: -free)
         )
 
@@ -173,7 +174,10 @@ class ClusterSpace:
 def _assign_sizes_to_disks(
     disks: Sequence[Disk], sizes: Sequence[int], limit: SpaceLimit, rank: Callable[[int, int], int]
 ) -> list[Disk | None]:
-    """Assign each size, the largest first, to the disk with the highest `rank` in which it fits."""
+    """Assign each size, the largest first, to the disk with the highest `rank` in which it fits.
+
+    `rank` receives a disk's free bytes and its number of logs.
+    """
     free = {disk: disk.free_bytes(limit) for disk in disks}
     counts = {disk: disk.log_counts.total() for disk in disks}
     chosen: list[Disk | None] = [None] * len(sizes)

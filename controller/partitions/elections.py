@@ -61,7 +61,9 @@ NO_BROKERS: Final[frozenset[int]] = frozenset()
 
 @dataclass(frozen=True, slots=True)
 class ElectionBrokers:
-    """The brokers as they will be once the command is applied. They determine who may lead."""
+    """The brokers as they will be once the command is applied. They are the *electorate*: their
+    state determines which replicas may lead.
+    """
 
     brokers: Mapping[int, BrokerRegistration]
     demoted: frozenset[int] = NO_BROKERS
@@ -114,7 +116,10 @@ class ElectionRules:
     min_insync_replicas: int
     unclean_allowed: bool
     tracks_unmatched_replicas: bool = True
-    """Whether partitions have `unmatched_replicas`: from level 27 on."""
+    """Whether partitions have `unmatched_replicas`: from level 27 on.
+
+    These replicas have not been in sync since an election that may have lost records.
+    """
     tracks_last_leader: bool = True
     """Whether partitions have `last_leader_id`: from level 29 on."""
     verifies_before_removal: bool = True
@@ -163,7 +168,7 @@ def elect(
         if elected.may_lack_records
         else _eligible_and_last_known(partition, elected.isr, rules, lost_data)
     )
-    waiting = not elected.isr and not elr
+    needs_log_ends = not elected.isr and not elr
     unmatched = partition.unmatched_replicas
     if elected.may_lack_records and not elected.has_longest_log and rules.tracks_unmatched_replicas:
         unmatched = partition.replicas
@@ -174,7 +179,9 @@ def elect(
         leader_epoch=partition.leader_epoch + (elected.leader_id != partition.leader_id),
         elr=elr,
         last_known_elr=last_known,
-        log_ends=tuple(e for e in partition.log_ends if waiting and e.broker_id not in lost_data),
+        log_ends=tuple(
+            e for e in partition.log_ends if needs_log_ends and e.broker_id not in lost_data
+        ),
         offline_replicas=unable.offline,
         full_replicas=unable.full,
         former_directories=tuple(
@@ -193,6 +200,7 @@ def elect(
 def _last_leader(
     partition: PartitionMetadata, elected: ElectionResult, rules: ElectionRules
 ) -> int | None:
+    """Return the most recent leader of a partition that is left without one, or else None."""
     if elected.leader_id is not None or not rules.tracks_last_leader:
         return None
     last = partition.last_leader_id if partition.leader_id is None else partition.leader_id
@@ -207,13 +215,15 @@ class Candidates(NamedTuple):
 
     partition: PartitionMetadata
     in_sync: tuple[int, ...]
-    """The ISR that remains."""
+    """The members of the ISR that stay in it after this election."""
     complete_replicas: frozenset[int]
     """Members of ISR and ELR that lost nothing: each has all committed records, live or not."""
     available: tuple[int, ...]
     """Live replicas that can serve, those with free space first."""
     log_ends: tuple[LogEnd, ...]
-    """Reports of live replicas that can serve and lost nothing since."""
+    """The reported log ends of the live replicas that can serve, and have lost no data since their
+    report.
+    """
     unreadable: frozenset[int]
     """Live replicas that have reported that they cannot open their logs."""
     demoted: frozenset[int]
@@ -229,6 +239,7 @@ class Candidates(NamedTuple):
         able = [
             r for r in partition.replicas if r not in unable.offline and electorate.is_active(r)
         ]
+        # Demoted brokers come last.
         able.sort(key=electorate.demoted.__contains__)
         with_space = [r for r in able if r not in unable.full]
         in_sync = tuple(r for r in partition.isr if r in able and r not in lost_data)
@@ -312,6 +323,7 @@ def _elect_first_live(candidates: Candidates, rules: ElectionRules) -> ElectionR
 
 
 def _elect_longest_log(candidates: Candidates) -> ElectionResult | None:
+    """Elect the replica with the longest log, once all last-known members have reported."""
     partition, log_ends = candidates.partition, candidates.log_ends
     if candidates.complete_replicas or not partition.last_known_elr:
         return None
@@ -327,6 +339,7 @@ def _elect_longest_log(candidates: Candidates) -> ElectionResult | None:
 
 
 def _elect_with_least_loss(candidates: Candidates, rules: ElectionRules) -> ElectionResult | None:
+    """Elect the best live replica, if an operator has accepted the loss of records (step 6)."""
     if not rules.loss_accepted or not candidates.available:
         return None
     if candidates.log_ends:
@@ -493,6 +506,7 @@ def awaited_directories(partition: PartitionMetadata) -> list[int]:
 def _awaited_members(partition: PartitionMetadata, without_log: frozenset[int]) -> list[int]:
     """Return the last-known members among `without_log`, unless election step 5 tolerates them."""
     missing = [r for r in partition.last_known_elr if r in without_log]
+    # Step 5 tolerates exactly one missing log, if there are other last-known members.
     return [] if len(missing) == 1 < len(partition.last_known_elr) else missing
 
 
@@ -507,8 +521,8 @@ def _eligible_and_last_known(
     """
     if len(isr) >= partition.required_in_sync(rules.min_insync_replicas):
         return (), ()
-    before = {*partition.isr, *partition.elr}
+    previously_eligible = {*partition.isr, *partition.elr}
     outside_isr = [r for r in partition.replicas if r not in isr]
-    elr = tuple(r for r in outside_isr if r in before and r not in lost_data)
-    known = before.union(partition.last_known_elr).difference(elr)
-    return elr, tuple(r for r in outside_isr if r in known)
+    elr = tuple(r for r in outside_isr if r in previously_eligible and r not in lost_data)
+    last_known = previously_eligible.union(partition.last_known_elr).difference(elr)
+    return elr, tuple(r for r in outside_isr if r in last_known)

@@ -107,10 +107,12 @@ def with_directories(
     updated = [
         _with_missing_state(entry, before, reported.get(entry.directory_id)) for entry in former
     ]
+    # The replica is exempt if its log is known to be in a directory that is still present.
     is_located = stored is not None and not (stored.is_planned or was_missing)
     is_present = stored is not None and FormerDirectory(broker_id, stored.directory_id) in updated
     if (is_located and is_present) or not any(entry.is_missing for entry in updated):
         updated = []
+    # `was_eligible` is kept only while all of the broker's directories are missing.
     elif not all(entry.is_missing for entry in updated):
         updated = [replace(entry, was_eligible=False) for entry in updated]
     elif not was_missing and broker_id in (*partition.isr, *partition.elr):
@@ -167,6 +169,10 @@ def _mounts_by_path(broker: BrokerRegistration | None) -> dict[str, DirectoryMou
 def _with_missing_state(
     former: FormerDirectory, before: BrokerRegistration | None, report: pb.DirectoryReport | None
 ) -> FormerDirectory:
+    """Return the entry of one directory, marked as missing or present according to `report`.
+
+    `report` is None if the broker registers without that directory.
+    """
     if former.is_missing:
         is_back = report is not None and _has_expected_broker_epoch(former, report)
         return FormerDirectory(former.broker_id, former.directory_id) if is_back else former
@@ -180,6 +186,10 @@ def _with_missing_state(
 
 
 def _has_expected_broker_epoch(former: FormerDirectory, report: pb.DirectoryReport) -> bool:
+    """Return whether the directory has the mark that it had when it went missing.
+
+    An unknown mark counts as a match.
+    """
     if former.marked_epochs is None or not report.HasField("broker_epoch"):
         return True
     lowest, highest = former.marked_epochs

@@ -20,6 +20,8 @@ def pausing_throttle(state: ClusterState, partition: PartitionMetadata) -> str |
     if partition.leader_id is None or not partition.copying_replicas:
         return None
     lists = state.configs.get((TOPIC, state.topics[partition.topic_id].name), {})
+    # A throttle usually applies only to the replicas that the topic's settings list. A move with
+    # its own rate, or a move of automatic healing, is throttled without being listed.
     needs_no_list = partition.move_rate is not None or partition.move_reason.is_from_healing
     for rate, list_name, broker_ids in (
         (LEADER_THROTTLED_RATE, LEADER_THROTTLED_REPLICAS, [partition.leader_id]),

@@ -81,6 +81,7 @@ def place_evenly(
     layout = []
     for number in range(partition_count):
         step = start + number
+        # The next broker in the ring that leads the fewest of the topic's partitions.
         position = min(
             range(step, step + len(live)),
             key=lambda n: leader_counts[live[n % len(live)].broker_id],
@@ -146,6 +147,7 @@ def _choose_replicas(
     """
     leader, *others = _rotated(live, position)
     chosen = [leader]
+    # The number of this partition's replicas in each rack.
     uses = {leader.rack: 1}
     for candidates in (_rotated(others, shift), list(fenced)):
         while candidates and len(chosen) < replication_factor:
@@ -192,14 +194,16 @@ def _emptier_broker(
     """Return the broker with the fewest replicas that can replace `follower`, if that evens the
     shares.
     """
-    used = [racks[other] for other in replicas if other != follower and racks[other] is not None]
-    count_max, uses_max = replica_counts[follower] - 2, used.count(racks[follower])
+    used_racks = [
+        racks[other] for other in replicas if other != follower and racks[other] is not None
+    ]
+    count_max, uses_max = replica_counts[follower] - 2, used_racks.count(racks[follower])
     candidates = (
         broker_id
         for broker_id, rack in racks.items()
         if replica_counts[broker_id] <= count_max
         and broker_id not in replicas
-        and used.count(rack) <= uses_max
+        and used_racks.count(rack) <= uses_max
     )
     return min(candidates, key=replica_counts.__getitem__, default=None)
 
