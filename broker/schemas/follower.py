@@ -72,6 +72,7 @@ class SchemaFollower:
         return SchemaValidator(self)
 
     def close(self) -> None:
+        # The validator exists only if its cached property has been read.
         if "validator" in vars(self):
             self.validator.worker.close()
         if self._task is not None:
@@ -98,6 +99,7 @@ class SchemaFollower:
                     waiters.set_result(failure)
 
     async def _read_to_end(self) -> None:
+        """Replay all new records. A rebuilt state replaces `state` only once it is complete."""
         state, (log_id, offset) = self.state, self.position or (b"", 0)
         while True:
             response = await self._store.read(log_id, offset)

@@ -8,6 +8,9 @@ race gets a *turn*: an append is briefly reserved for its retry.
 
 Responses contain only committed records. Otherwise a client could receive a schema id that a
 failover then discards.
+
+A *position* is a log id and an offset. The *log id* identifies the log to which the offset refers
+(`SchemasLeader._log_id`).
 """
 
 from __future__ import annotations
@@ -86,6 +89,7 @@ class SchemasLeader:
                     log_id=log_id, records=records, next_offset=end, is_appended=True
                 )
             await _wait_until_committed(partition, partition.log_end_offset, leader_epoch)
+            # The prefix of a log id is the topic id, which a failover does not change.
             if request.is_retry and log_id.startswith(request.log_id[:_LOG_ID_PREFIX_BYTES]):
                 is_appended = await _has_records(partition, request)
         if request.only_end:
@@ -139,14 +143,18 @@ class SchemasLeader:
         return True
 
     async def _wait_for_turn(self, sender_id: int) -> None:
-        first = next(iter(self._waiting_writers), sender_id)
-        if first != sender_id:
-            turn = self._waiting_writers[first]
+        """If another writer has the turn, wait briefly for its retry.
+
+        Its turn ends if it does not retry.
+        """
+        first_writer_id = next(iter(self._waiting_writers), sender_id)
+        if first_writer_id != sender_id:
+            turn = self._waiting_writers[first_writer_id]
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(WRITER_RETRY_PRIORITY_SECONDS):
                     await turn.wait()
             if not turn.is_set():
-                self._end_turn(first)
+                self._end_turn(first_writer_id)
 
     def _end_turn(self, sender_id: int) -> None:
         if (turn := self._waiting_writers.pop(sender_id, None)) is not None:
@@ -162,6 +170,9 @@ def read_only_error(reason: str) -> ProtocolError:
 
 
 def _check_writable(partition: Partition) -> None:
+    """Raise POLICY_VIOLATION if retention would delete schemas, or if a transaction is open in the
+    topic.
+    """
     config = partition.usable_log.config
     if config.deletes and (config.retention_ms is not None or config.retention_bytes is not None):
         raise read_only_error(
@@ -191,6 +202,7 @@ async def _has_records(partition: Partition, request: SchemasRequest) -> bool:
 
 
 async def _read(partition: Partition, offset: int) -> SchemasResponse:
+    """Return the committed records from `offset` on, up to about READ_BYTES."""
     offset, end = (
         max(offset, partition.consumer_view.start_offset),
         partition.consumer_view.last_stable_offset,

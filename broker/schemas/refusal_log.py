@@ -47,13 +47,13 @@ class RefusalLog:
         if len(self._logged) >= WARNINGS_PER_PERIOD_MAX or key in self._logged:
             return
         self._logged.add(key)
-        shown = _REASON_WITH_RECORD_DATA.sub(r"\1", reason[:_REASON_CHARACTERS_MAX])
+        redacted_reason = _REASON_WITH_RECORD_DATA.sub(r"\1", reason[:_REASON_CHARACTERS_MAX])
         logger.warning(
             "topic %s demands a schema, and refuses a batch of %s: %s",
             topic,
             client,
             "".join(
                 character if character.isprintable() else ascii(character)[1:-1]
-                for character in shown
+                for character in redacted_reason
             ),
         )

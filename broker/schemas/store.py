@@ -100,9 +100,11 @@ class SchemaStore:
         reserved: ReservedNames | None = None,
         confirmation: Confirmation | None = None,
     ) -> None:
-        """`reserved` returns which of some topic names are reserved for a restore from the archive.
+        """Create the store for the schemas topic `topic`.
 
-        It is None if the broker has no archive.
+        `ignored_groups` are the groups that a survey does not count as another registry. `reserved`
+        returns which of some topic names are reserved for a restore from the archive. It is None if
+        the broker has no archive.
         """
         self._reserved = reserved
         self._confirmation = confirmation
@@ -140,6 +142,7 @@ class SchemaStore:
         The topic is created if it is missing.
         """
         state = self._metadata.state
+        # The cluster's `metadata.version` may be too low for the registry.
         if fault := level_fault(state, Level.SCHEMAS, "changes need"):
             raise read_only_error(fault)
         topic = state.topic_named(self.topic)
@@ -151,9 +154,11 @@ class SchemaStore:
             )
         if topic is None:
             await self._check_not_reserved()
-        listed = [SchemaRecord(key=key or b"", value=value) for key, value in records]
+        schema_records = [SchemaRecord(key=key or b"", value=value) for key, value in records]
         return await self._send_to_leader(
-            SchemasRequest(log_id=log_id, offset=offset, records=listed, sender_id=self._node_id)
+            SchemasRequest(
+                log_id=log_id, offset=offset, records=schema_records, sender_id=self._node_id
+            )
         )
 
     async def serve(self, request: SchemasRequest) -> SchemasResponse:
@@ -166,13 +171,13 @@ class SchemaStore:
             )
         await self._metadata.wait_offset(request.metadata_offset, _TIMEOUT_MS)
         if request.is_survey:
-            listed = await self._groups.list_groups()
+            groups = await self._groups.list_groups()
             # `Work` and `paced` pause a long loop, so that other tasks can run.
             return await Work(
                 lambda: SchemasResponse(
                     registry_groups=[
                         group.group_id
-                        for group in paced(listed)
+                        for group in paced(groups)
                         if group.protocol_type == REGISTRY_PROTOCOL
                         and group.state not in ("Empty", "Dead")
                     ]
@@ -199,6 +204,7 @@ class SchemaStore:
         """
         if self._confirmation is None or self._confirmation.is_confirmed():
             return
+        # A verdict limits the partitions that this broker may still serve. None sets no limit.
         if (verdict := await self._confirmation.wait(is_read=True)) is None:
             return
         state = self._metadata.state
@@ -242,6 +248,7 @@ class SchemaStore:
             await self._controller.configs.alter(TOPIC, self.topic, [change], timeout_ms=1_000)
 
     async def _send_to_leader(self, request: SchemasRequest) -> SchemasResponse:
+        """Send the request, and repeat it after retriable errors for up to CALL_SECONDS_MAX."""
         cause = "its leader or a replica does not respond"
         try:
             async with asyncio.timeout(CALL_SECONDS_MAX):
@@ -261,6 +268,7 @@ class SchemaStore:
             ) from None
 
     async def _attempt(self, request: SchemasRequest) -> SchemasResponse:
+        """Send the request to the current leader once. The first append creates the topic."""
         topic = self._metadata.state.topic_named(self.topic)
         if topic is None and request.records and not request.log_id:
             await self._create_topic()
@@ -279,20 +287,25 @@ class SchemaStore:
 
     async def _create_topic(self) -> None:
         broker_count = len(self._metadata.state.brokers)
-        count = max(self._replica_count_min, min(_REPLICAS_WANTED, broker_count))
-        new = NewTopic(
-            self.topic, partition_count=1, replication_factor=count, configs=SCHEMAS_TOPIC_CONFIGS
+        replication_factor = max(self._replica_count_min, min(_REPLICAS_WANTED, broker_count))
+        new_topic = NewTopic(
+            self.topic,
+            partition_count=1,
+            replication_factor=replication_factor,
+            configs=SCHEMAS_TOPIC_CONFIGS,
         )
         try:
-            [result] = await self._controller.create_topics([new], timeout_ms=_TIMEOUT_MS)
+            [result] = await self._controller.create_topics([new_topic], timeout_ms=_TIMEOUT_MS)
         except ProtocolError as error:
             if not isinstance(error, ClientLeft):
                 self._warning.log(not_created_text(self.topic, error))
             raise
         if result.code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
             self._warning.log(
-                too_few_brokers_text(self.topic, count, broker_count, "default.replication.factor")
-                if broker_count < count
+                too_few_brokers_text(
+                    self.topic, replication_factor, broker_count, "default.replication.factor"
+                )
+                if broker_count < replication_factor
                 else not_created_text(self.topic, result.message)
             )
             is_transient = result.code == ErrorCode.INVALID_REPLICATION_FACTOR
@@ -328,6 +341,11 @@ class SchemaStore:
         self._survey_valid_until_ms = self._clock.now_ms() + OTHER_REGISTRY_CHECK_VALID_MS
 
     async def _list_registry_groups(self, broker_id: int, is_strict: bool) -> Sequence[str]:
+        """Return the ids of the active registry groups that a broker coordinates.
+
+        If the broker does not respond, raise COORDINATOR_NOT_AVAILABLE if `is_strict`, or else
+        return none.
+        """
         try:
             async with asyncio.timeout(OTHER_REGISTRY_CHECK_TIMEOUT_SECONDS):
                 return (await self._call(broker_id, SchemasRequest(is_survey=True))).registry_groups

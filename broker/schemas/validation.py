@@ -50,6 +50,7 @@ from storage.process.threads import decompressed_records
 _CACHED_IDS_MAX: Final = 20_000
 """How many accepted schema ids the broker caches. At the limit, the cache is cleared."""
 _CHARACTERS_PER_STEP: Final = 32
+"""How many characters of a schema's text count as one unit of work for a `Pace`."""
 
 
 class Registry(Protocol):
@@ -130,6 +131,7 @@ class SchemaValidator:
         if pace is None:
             if any(rule.is_full for rule in config.schema_rules):
                 raise WorkTooLong
+            # A `BriefPace` raises WorkTooLong where another `Pace` would pause.
             pace = BriefPace()
         prepared = prepared or prepare(batch, config, timestamp_ms, pace)
         if isinstance(prepared.outcome, ProtocolError):
@@ -156,6 +158,11 @@ class SchemaValidator:
         bytes_max: int,
         pace: Pace,
     ) -> None:
+        """Check one rule, and raise an error if the batch violates it.
+
+        `packed` contains the batch's records, which may be compressed. `bytes_max` limits their
+        decompressed size.
+        """
         codec, count = header.compression, header.record_count
         if codec is Compression.NONE:
             schema_ids = self._read_schema_ids(packed, count, rule.part, pace)
@@ -196,11 +203,17 @@ class SchemaValidator:
             except LookupError as error:
                 raise DecodeError(f"a {rule.part} names an incomplete schema: {error}") from None
             job = Job(rule.part, bytes(packed), codec, bytes_max, count, schemas)
+            # `wait` suspends this check until the coroutine ends. `faults[0]` counts refused
+            # records.
             faults = wait(self.worker.check(job))
             if faults[0]:
                 raise _refusal(faults, header)
 
     def _read_schema_ids(self, data: Buffer, count: int, part: str, pace: Pace) -> set[SchemaId]:
+        """Return the records' schema ids.
+
+        A loop reads them if the faster pattern is not compiled yet, or does not match.
+        """
         if part not in self._id_patterns:
             self._id_patterns[part] = None
             threading.Thread(
@@ -225,18 +238,18 @@ class SchemaValidator:
     ) -> Version | None:
         """Return the version of the topic's subject that has this id or GUID, or None."""
         key = (topic, rule.part, rule.strategy, schema_id)
-        if known := self._cached_version(key):
-            return known
+        if cached := self._cached_version(key):
+            return cached
         versions = [
             version for version in self._versions_with_id(schema_id, pace) if not version.deleted
         ]
-        found = self._first_accepted_version(versions, topic, rule, pace)
-        if found is None:
+        version_and_subject = self._first_accepted_version(versions, topic, rule, pace)
+        if version_and_subject is None:
             return None
         if len(self._accepted) >= _CACHED_IDS_MAX:
             self._accepted.clear()
-        self._accepted[key] = found
-        return found[0]
+        self._accepted[key] = version_and_subject
+        return version_and_subject[0]
 
     def _first_accepted_version(
         self, versions: list[Version], topic: str, rule: SchemaRule, pace: Pace
@@ -259,30 +272,37 @@ class SchemaValidator:
         return None
 
     def _cached_version(self, key: tuple[str, str, str, SchemaId]) -> Version | None:
+        """Return the version that was accepted for `key`, or None if there is none or the registry
+        has changed it.
+        """
         if (entry := self._accepted.get(key)) is None:
             return None
-        (known, name), state = entry, self._registry.state
-        if name != known.subject and state.alias_target(name) != known.subject:
+        (cached, name), state = entry, self._registry.state
+        if name != cached.subject and state.alias_target(name) != cached.subject:
             return None
-        return known if state.version(known.subject, known.version) is known else None
+        return cached if state.version(cached.subject, cached.version) is cached else None
 
     def _versions_with_id(self, schema_id: SchemaId, pace: Pace) -> list[Version]:
+        """Return all versions with this id or GUID, including deleted ones."""
         if schema_id is None:
             return []
         state = self._registry.state
-        found = (
+        versions = (
             state.with_id(schema_id) if isinstance(schema_id, int) else state.with_guid(schema_id)
         )
-        if found:  # an alias may lead to the same schema in another context
-            same = (
+        if versions:  # an alias may lead to the same schema in another context
+            same_content = (
                 version
-                for version in state.with_content(found[0].content)
+                for version in state.with_content(versions[0].content)
                 if version.id == schema_id
             )
-            distinct = {(version.subject, version.version): version for version in (*found, *same)}
-            found = list(distinct.values())
-        pace.step(1 + len(found))
-        return found
+            distinct = {
+                (version.subject, version.version): version
+                for version in (*versions, *same_content)
+            }
+            versions = list(distinct.values())
+        pace.step(1 + len(versions))
+        return versions
 
     def _refusal_reason(self, topic: str, rule: SchemaRule, schema_id: SchemaId, pace: Pace) -> str:
         """Return why a schema is refused.
@@ -315,6 +335,9 @@ class SchemaValidator:
 def _subject_fits_topic(
     name: str, content: Content, topic: str, rule: SchemaRule, pace: Pace
 ) -> bool:
+    """Return whether the rule's subject name strategy gives the subject `name` for this topic and
+    schema.
+    """
     if rule.strategy == "TopicNameStrategy":
         return name == f"{topic}-{rule.part}"
     prefix = f"{topic}-" if rule.strategy == "TopicRecordNameStrategy" else ""
@@ -333,15 +356,15 @@ def _has_type(content: Content, name: str) -> bool:
         messages = set(re.findall(r"\bmessage\s+(\w+)", content.text))
         return name.startswith(prefix) and messages.issuperset(name[len(prefix) :].split("."))
     try:
-        top = json.loads(content.text)
+        root = json.loads(content.text)
     except (ValueError, RecursionError):
         return False
-    if not isinstance(top, dict):
-        return bool(name == top)  # a primitive type of Avro
+    if not isinstance(root, dict):
+        return bool(name == root)  # a primitive type of Avro
     if content.kind == "JSON":
-        return name == top.get("title")
-    type_name = str(top.get("name", top.get("type")))
-    namespace = top.get("namespace")
+        return name == root.get("title")
+    type_name = str(root.get("name", root.get("type")))
+    namespace = root.get("namespace")
     return name == (f"{namespace}.{type_name}" if namespace and "." not in type_name else type_name)
 
 
@@ -367,8 +390,8 @@ def _find_refused_records(
     return count, faults
 
 
-def _refusal(found: Faults, header: BatchHeader) -> RecordsRefused:
-    count, faults = found
+def _refusal(count_and_faults: Faults, header: BatchHeader) -> RecordsRefused:
+    count, faults = count_and_faults
     index, fault = faults[0]
     return RecordsRefused(
         ErrorCode.INVALID_RECORD,

@@ -63,8 +63,10 @@ def compile_same_id_pattern(part: str) -> re.Pattern[bytes]:
 
     `part` is "key" or "value". Group 1 captures the id. Compiling takes about 0.1 s.
     """
+    # The record's length, attributes, timestamp delta and offset delta.
     record_prefix = _VARINT + b"." + _VARINT + _VARINT
     small = rb"(?:%s|%s)" % (_NULL_FIELD_PATTERN, _short_field_pattern())
+    # A record with a schema id in a header must not match.
     header = rb"(?!.__(?:key|value)_schema_id)(?:%s)%s" % (_short_field_pattern(), small)
     headers = b"|".join(
         rb"\x%02x(?:%s){%d}" % (2 * count, header, count) for count in range(1, _HEADERS_MAX + 1)
@@ -105,6 +107,8 @@ def match_schema_ids(
     Returns None if a record does not match the pattern, or if there may be more than `most` ids.
 
     `step` is called after each match with the estimated work in microseconds, and may pause.
+
+    `run` is the pattern from `compile_same_id_pattern`.
     """
     schema_ids: set[int | str | None] = set()
     position, size = 0, len(data)

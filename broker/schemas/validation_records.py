@@ -68,13 +68,13 @@ def _read_prefix_schema_ids(
         byte, then second < 0x80  (second << 6) + (byte >> 1) - 64; the 64 is the top bit of byte
     """
     schema_ids: set[SchemaId] = set()
-    last = None
+    previous_frame = None
     end = 0
     for first in range(0, count, _RECORDS_PER_STEP):
         records = min(_RECORDS_PER_STEP, count - first)
         step(records)
         for _ in range(records):
-            # A varint with the lowest bit set is negative.
+            # Read the record's length. A varint with the lowest bit set is negative.
             byte = data[end]
             if byte & 1:
                 return None
@@ -87,7 +87,8 @@ def _read_prefix_schema_ids(
             else:
                 length, at = read_varint(data, end)
                 end = at + length
-            # After the attributes: the deltas of the timestamp and of the offset.
+            # Skip the attributes, the timestamp delta and the offset delta. Then read the lengths
+            # of the key and of the value.
             at = at + 2 if data[at + 1] < 0x80 else read_varint(data, at + 1)[1]
             if data[at] < 0x80:
                 at += 1
@@ -107,23 +108,23 @@ def _read_prefix_schema_ids(
             if byte > 0x7F and (second := data[at + 1]) < 0x80 and not byte & 1:
                 length = (second << 6) + (byte >> 1) - 64
                 at += 2
-                after = at + length
+                value_end = at + length
             else:
                 length, at = read_varint(data, at)
-                after = at + length if length > 0 else at
-            if after + 1 != end or data[after]:  # the record has headers
-                if not 0 < end - after <= _HEADERS_BYTES_MAX:
+                value_end = at + length if length > 0 else at
+            if value_end + 1 != end or data[value_end]:  # the record has headers
+                if not 0 < end - value_end <= _HEADERS_BYTES_MAX:
                     return None
-                if b"_schema_id" in bytes(data[after:end]):
+                if b"_schema_id" in bytes(data[value_end:end]):
                     return None
             if is_key:
                 at, length = key_at, key_length
             if length >= _SCHEMA_ID_PREFIX_BYTES:
-                if (frame := _unpack_frame(data, at)) != last:
+                if (frame := _unpack_frame(data, at)) != previous_frame:
                     magic, schema_id = frame
                     if magic != 0 or len(schema_ids) == SCHEMAS_MAX:
                         return None
-                    last = frame
+                    previous_frame = frame
                     schema_ids.add(schema_id)
             elif length >= 0:
                 return None
@@ -173,5 +174,9 @@ def iter_schema_frames(
 
 
 def _read_field(view: memoryview, at: int) -> tuple[memoryview | None, int]:
+    """Read a field that begins with its length.
+
+    Returns its bytes (None for null) and the position after it.
+    """
     length, at = read_varint(view, at)
     return (None, at) if length < 0 else (view[at : at + length], at + length)

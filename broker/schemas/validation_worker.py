@@ -69,9 +69,11 @@ class Job(NamedTuple):
     """The keys or the values of one batch."""
 
     part: str
+    """Either "key" or "value"."""
     records: bytes
     codec: Compression
     bytes_max: int
+    """The limit for the decompressed size of `records`."""
     record_count: int
     schemas: Mapping[SchemaId, tuple[Content, Mapping[str, str]]]
     """The schemas that the batch names, each with the texts of its references."""
@@ -131,6 +133,7 @@ class Worker:
         self._thread.submit(self._stop)
 
     def _check(self, job: Job) -> _TurnResult:
+        """Run one turn of the job, from the record at which its last turn stopped. Blocks."""
         first_index = self._unfinished_jobs.pop(_digest(job), 0) if self._unfinished_jobs else 0
         try:
             turn = self._exchange(job, first_index)
@@ -151,28 +154,33 @@ class Worker:
         return turn
 
     def _exchange(self, job: Job, first: int) -> _TurnResult:
+        """Send the job to the child process, which is started if necessary, and return its
+        response. `first` is the index of the first record to check.
+        """
         if self._process is None or self._process.poll() is not None:
             self._stop()
             self._process = ChildProcess(python_command(_START_CODE))
         if self._cached_characters > _SCHEMA_CACHE_CHARACTERS_MAX:
             self._schema_numbers, self._cached_characters = {}, 0
-        kept = len(self._schema_numbers)
-        new, numbers = [], []
+        cached_count = len(self._schema_numbers)
+        new_schemas, cache_indexes = [], []
         for schema_id, (content, references) in job.schemas.items():
             resolved = (content.kind, content.text, tuple(references.items()))
             if resolved not in self._schema_numbers:
                 self._schema_numbers[resolved] = len(self._schema_numbers)
                 self._cached_characters += len(content.text) + sum(map(len, references.values()))
-                new.append((content.kind, content.text, references))
-            numbers.append((schema_id, self._schema_numbers[resolved]))
+                new_schemas.append((content.kind, content.text, references))
+            cache_indexes.append((schema_id, self._schema_numbers[resolved]))
+        # The child keeps the first "kept" schemas of its cache, and appends the "new" ones.
+        # "records" is the size in bytes of the records that follow the line.
         request = {
             **job._asdict(),
             "records": len(job.records),
-            "schemas": numbers,
+            "schemas": cache_indexes,
             "first": first,
             "turn_seconds": TURN_SECONDS,
-            "kept": kept,
-            "new": new,
+            "kept": cached_count,
+            "new": new_schemas,
             "seconds": BATCH_SECONDS_MAX,
         }
         self._process.send(request, job.records)
@@ -226,6 +234,7 @@ def _parse_schema(kind: str, text: str, references: Mapping[str, str]) -> Schema
 def _validate_records(
     request: Mapping[str, Any], packed: bytes, schemas: Mapping[SchemaId, _LazySchema]
 ) -> _TurnResult:
+    """Run one turn in the child process: check the records from the index `request["first"]` on."""
     part = request["part"]
     data = decompress(packed, Compression(request["codec"]), request["bytes_max"])
     refused = 0
@@ -247,6 +256,7 @@ def _validate_records(
                 fault = f"the {part} names schema {framed.schema}, which cannot be parsed: {schema}"
             else:
                 schema.validate(framed.payload)
+        # The check could not find out whether the record is valid.
         except Undecided as error:
             return _interrupted_result(refused, faults, index, f"schema {framed.schema}: {error}")
         except InvalidValue as error:

@@ -5,6 +5,9 @@ This module contains only the wiring. Request handlers reach the components thro
 `BrokerLinks` (a *link*) is the client for one such internal method, and a `LinkService` is its
 server. Optional features, such as the archive for backups and tiered storage, are imported only if
 they are used.
+
+`tls.current()` returns the node's current TLS material, which can be reloaded. Its `dialling` part
+is for outgoing connections. The *share* components serve share groups (KIP-932).
 """
 
 from __future__ import annotations
@@ -320,6 +323,9 @@ class Broker:
         clock: Clock,
         tls: Reloadable[NodeTls],
     ) -> None:
+        """Create the audit log if a file or a topic is configured for it, and the link that carries
+        its entries.
+        """
         node_id, cluster_id = settings.node_id, settings.cluster_id
         self._audit_links = BrokerLinks(
             "AuditEntries", node_id, cluster_id, cache, lambda: tls.current().dialling
@@ -377,6 +383,7 @@ class Broker:
         clock: Clock,
         tls: Reloadable[NodeTls],
     ) -> Archive | None:
+        """Create the archive, or return None if `ottla.archive.url` is not set."""
         node_id, cluster_id = settings.node_id, settings.cluster_id
         if settings.archive.url is None:
             self.link_services += (
@@ -430,6 +437,7 @@ class Broker:
         clock: Clock,
         tls: Reloadable[NodeTls],
     ) -> RepairService:
+        """Create the service that repairs damaged logs."""
         node_id, cluster_id = settings.node_id, settings.cluster_id
         self._repair_links = links = BrokerLinks(
             "Repair", node_id, cluster_id, cache, lambda: tls.current().dialling
@@ -448,6 +456,10 @@ class Broker:
         clock: Clock,
         tls: Reloadable[NodeTls],
     ) -> LazyMirror:
+        """Set up the mirroring of topics from other clusters.
+
+        Its service is created at first use.
+        """
         node_id, cluster_id = settings.node_id, settings.cluster_id
         self._mirror_links = links = BrokerLinks(
             "Mirror", node_id, cluster_id, cache, lambda: tls.current().dialling

@@ -54,6 +54,8 @@ def declared_settings(settings_type: type) -> Mapping[str, SettingSpec]:
 @cache
 def _collect_setting_specs(settings_type: type) -> Mapping[str, SettingSpec]:
     specs: dict[str, SettingSpec] = {}
+    # (setting name, role) of each `value_of()` field, which copies a setting that is declared
+    # elsewhere.
     receivers: list[tuple[str, str]] = []
     has_topic_defaults = False
     for holder, field, hint in _all_fields(settings_type):

@@ -133,8 +133,8 @@ def explain_unsupported(name: str) -> str | None:
 
 
 def _reason(reasons: Mapping[str, str], name: str) -> str | None:
-    found = (reason for expression, reason in reasons.items() if re.fullmatch(expression, name))
-    return next(found, None)
+    matching = (reason for expression, reason in reasons.items() if re.fullmatch(expression, name))
+    return next(matching, None)
 
 
 def kafka_only_setting_hints(text: str, known: Mapping[str, SettingSpec]) -> Iterator[str]:

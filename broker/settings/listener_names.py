@@ -6,6 +6,8 @@
 Both examples set ``ssl.key.location`` for the listener SASL_SSL alone. The name of a listener has
 no dot, but it may have underscores. In an environment variable, no separator therefore shows where
 that name ends. It is found by matching the end of the variable's name against the known settings.
+
+In this module, `known` maps the name of each declared setting to its specification.
 """
 
 from __future__ import annotations

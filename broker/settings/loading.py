@@ -5,6 +5,9 @@ A *settings class* is a dataclass whose fields declare settings (declared.py). N
 overrides the file. Some settings can be overridden per listener (listener_names.py). Spaces, quotes
 and line ends around the value of a variable are removed. Errors name the line or the variable, and
 the allowed values.
+
+A *topic default* is a broker setting, such as log.retention.ms, that provides the default of a
+topic setting.
 """
 
 from __future__ import annotations
@@ -64,7 +67,10 @@ class LoadedSettings(Generic[Settings]):
 
     settings: Settings
     sources: Mapping[str, str]
+    """Where each value came from, such as a line of the file or a variable, by the setting's name.
+    """
     unknown_variables: tuple[str, ...]
+    """The variables that begin with OTTLA_ but name no setting."""
     listener_overrides: Mapping[ListenerSetting, Any]
     """The values of the per-listener settings, `listener.name.NAME.*`."""
 
@@ -103,34 +109,34 @@ def load(
     container platforms inject such names for their services.
     """
     environment = environment or {}
-    known = declared_settings(settings_type)
+    specs = declared_settings(settings_type)
     given_values: dict[str, Any] = {}
     listener_values: dict[ListenerSetting, Any] = {}
     sources: dict[str, str] = {}
     for name, value in toml_text.parse(text, file_name).items():
         where = f"{file_name}, line {toml_text.line_of(text, name)}"
-        listener_setting = listener_names.parse_listener_setting(name, known)
+        listener_setting = listener_names.parse_listener_setting(name, specs)
         if listener_setting is not None:
             listener_values[listener_setting] = read_with_unit(listener_setting.spec, value, where)
             sources[listener_setting.name] = where
             continue
-        if name not in known:
-            raise ConfigError(f"{where}: unknown setting '{name}'{_suggestion(name, known)}")
-        given_values[name] = read_with_unit(known[name], value, where)
+        if name not in specs:
+            raise ConfigError(f"{where}: unknown setting '{name}'{_suggestion(name, specs)}")
+        given_values[name] = read_with_unit(specs[name], value, where)
         sources[name] = where
-    variables = {environment_name(name): name for name in known}
+    variables = {environment_name(name): name for name in specs}
     for variable in sorted(environment.keys() & variables.keys()):
         name = variables[variable]
         given_values[name] = read_with_unit(
-            known[name], strip_quotes(environment[variable]), variable
+            specs[name], strip_quotes(environment[variable]), variable
         )
         sources[name] = variable
-    variables_of_listeners = dict(listener_names.listener_variables(environment, known))
+    variables_of_listeners = dict(listener_names.listener_variables(environment, specs))
     for variable, listener_setting in variables_of_listeners.items():
         value = strip_quotes(environment[variable])
         listener_values[listener_setting] = read_with_unit(listener_setting.spec, value, variable)
         sources[listener_setting.name] = variable
-    for spec in known.values():
+    for spec in specs.values():
         if spec.required and spec.name not in given_values:
             raise ConfigError(
                 f"{file_name}: setting '{spec.name}' is missing "
@@ -146,12 +152,12 @@ def load(
     )
     _refuse_other_units(
         {variable: strip_quotes(environment[variable]) for variable in unknown},
-        [spec for name, spec in known.items() if name not in given_values],
+        [spec for name, spec in specs.items() if name not in given_values],
     )
     # A field made by value_of() copies another field's setting and has no default, so the declared
     # defaults are passed explicitly. Topic defaults are left out, because the topic settings have
     # their own default values.
-    defaults = {name: spec.default for name, spec in known.items() if name not in TOPIC_DEFAULTS}
+    defaults = {name: spec.default for name, spec in specs.items() if name not in TOPIC_DEFAULTS}
     settings = settings_type(
         **_constructor_arguments(
             settings_type, {**defaults, **given_values}, listener_values, frozenset(given_values)
@@ -168,6 +174,7 @@ def _refuse_other_units(unknown: Mapping[str, str], unset: Iterable[SettingSpec]
     does applying a shorter one on a node that has been running without it. The operator must
     decide.
     """
+    # A stem is a variable's name without its unit, such as OTTLA_LOG_RETENTION.
     by_stem = {
         environment_name(spec.name).rpartition("_")[0]: spec
         for spec in unset
@@ -209,13 +216,13 @@ def with_texts(settings: Settings, texts: Mapping[str, str]) -> Settings:
 
     Raises ConfigError for an invalid value or an unknown name.
     """
-    known = declared_settings(type(settings))
-    found = {}
+    specs = declared_settings(type(settings))
+    new_values = {}
     for name, text in texts.items():
-        if name not in known:
-            raise ConfigError(f"unknown setting '{name}'{_suggestion(name, known)}")
-        found[name] = read_value(known[name], text, "set at run time")
-    return override_with_values(settings, found)
+        if name not in specs:
+            raise ConfigError(f"unknown setting '{name}'{_suggestion(name, specs)}")
+        new_values[name] = read_value(specs[name], text, "set at run time")
+    return override_with_values(settings, new_values)
 
 
 def _constructor_arguments(
@@ -314,8 +321,8 @@ def read_value(spec: SettingSpec, value: Any, where: str) -> Any:
     try:
         converted = convert(value, spec.config_type)
     except ValueError as error:
-        shown = "" if spec.secret else f", not {value!r}"
-        raise ConfigError(f"{where}: {spec.name} must be {error}{shown}") from None
+        value_suffix = "" if spec.secret else f", not {value!r}"
+        raise ConfigError(f"{where}: {spec.name} must be {error}{value_suffix}") from None
     if spec.choices:
         for item in converted if isinstance(converted, tuple) else (converted,):
             if item not in spec.choices:
@@ -377,26 +384,31 @@ def ignored_variable_warnings(
     Kafka settings that Ottla does not need cause no warning, because nobody misses their effect.
     `names` are the names of all settings.
     """
-    known = {environment_name(name): name for name in names}
+    setting_variables = {environment_name(name): name for name in names}
     warnings = []
-    lacking: dict[str, list[str]] = {}
+    variables_by_reason: dict[str, list[str]] = {}
     for variable in sorted(environment):
-        if variable in known or not variable.startswith("OTTLA_"):
+        if variable in setting_variables or not variable.startswith("OTTLA_"):
             continue
         if _KUBERNETES_VARIABLES.fullmatch(variable):
             continue
         reason = explain_unsupported(variable.removeprefix("OTTLA_").lower().replace("_", "."))
         if reason is not None:
-            lacking.setdefault(reason, []).append(variable)
-        elif question := did_you_mean(variable, known, cutoff=_SIMILARITY_MIN):
+            variables_by_reason.setdefault(reason, []).append(variable)
+        elif question := did_you_mean(variable, setting_variables, cutoff=_SIMILARITY_MIN):
             warnings.append(f"{variable} is ignored; {question}")
     warnings += [
-        f"{', '.join(given)} without effect: {reason}" for reason, given in lacking.items()
+        f"{', '.join(variables)} without effect: {reason}"
+        for reason, variables in variables_by_reason.items()
     ]
     kafka_variables: list[str] = []
     for variable in sorted(environment):
         ottla_name = re.sub(r"^KAFKA_(CFG_)?", "OTTLA_", variable)
-        if ottla_name in known and variable != ottla_name and ottla_name not in environment:
+        if (
+            ottla_name in setting_variables
+            and variable != ottla_name
+            and ottla_name not in environment
+        ):
             kafka_variables.append(variable)
     if kafka_variables:
         warnings.append(

@@ -20,6 +20,10 @@ from storage.process.setting_fields import (
 ROLES = ("broker", "controller")
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 _RESERVED_PATHS = ("console", "v1", "openapi.json", "health", "metrics")
+"""The first path segments that the HTTP listener serves itself.
+
+`http.base.path` may not begin with one.
+"""
 
 
 @dataclass(frozen=True, slots=True)

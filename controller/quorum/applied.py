@@ -71,6 +71,9 @@ class AppliedState:
 
     @property
     def purge_index(self) -> int:
+        """The index up to which the log may contain a deleted secret, as in
+        `StateMachine.purge_index`.
+        """
         return self._machine.purge_index
 
     def snapshot(self, previous: Entry, last: Entry) -> Snapshot:

@@ -64,6 +64,8 @@ def obstacle_to_new_cluster(voter_ids: tuple[int, ...], statuses: Statuses) -> P
     """Return why these controllers must not create a cluster, or None if they may. Pure.
 
     `statuses` includes the status of this controller.
+
+    A status is a string if that controller has not responded. The string gives the reason.
     """
     responding = remedies.responding_statuses(statuses)
     for node_id, status in responding.items():
@@ -120,7 +122,7 @@ class AutoJoin:
     """Runs the thread that asks to join, and responds to other controllers that ask.
 
     `policy` is None if the setting is off. The controller then only reports its status. This class
-    only reads `engine`, and changes it through `post`.
+    only reads `engine`, and changes it by sending events to the Raft thread with `post`.
     """
 
     def __init__(
@@ -179,12 +181,20 @@ class AutoJoin:
         logger.info("this controller is a voter of the quorum")
 
     def query_other_controllers(self, join_at: Address | None = None) -> Statuses:
-        """Ask every other controller that the settings or the log name. Blocks."""
+        """Ask every other controller that the settings or the log name. Blocks.
+
+        With `join_at`, the address of this node's Raft listener, the request also asks the leader
+        to make this node a voter.
+        """
         peers = {node_id: (address,) for node_id, address in self._voters.items()}
         peers.pop(self._node_id, None)
         return self._status_calls.ask({**peers, **self._engine.members.peers()}, join_at)
 
     def _try_join(self) -> Problem | None:
+        """Ask to join, or create the quorum if all controllers are empty.
+
+        Returns the obstacle to creating one, if any.
+        """
         configured = founders(self._voters)
         statuses = {
             **self.query_other_controllers(self._voters[self._node_id]),
@@ -241,6 +251,7 @@ class AutoJoin:
         status.voter_responds = (
             node_id in responding_ids and connected_directory_id != hello.directory_id
         )
+        # Whether the responding voters lack a majority without the caller's node id.
         status.needs_voter = not voters.is_majority(responding_ids - {node_id})
 
     def _own_status(self) -> raft_pb2.VoterStatus:

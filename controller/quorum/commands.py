@@ -78,8 +78,10 @@ class CommandAssembler:
 
     term: int = 0
     next_index: int = 0
+    """The log index at which the next part must be."""
     part_count: int = 0
     parts: bytes = b""
+    """The bytes of the parts that have arrived so far."""
     received_count: int = 0
 
     def reset(self) -> None:

@@ -102,6 +102,10 @@ class OutgoingQueue:
         self._queue.put(None)
 
     def __iter__(self) -> Iterator[raft_pb2.Batch]:
+        """Yield the queued messages in batches, until the queue is closed.
+
+        An idle call may get empty batches as keepalives.
+        """
         messages, size = [], 0
         while True:
             try:
@@ -243,6 +247,7 @@ class Peer:
             call.cancel()
 
     def _run(self) -> None:
+        """Open one call after another, with a pause between them, until `close`."""
         pause = self._timings.dial_retry_ms / 1000
         not_before = float("-inf")
         for number in itertools.count():
@@ -291,6 +296,7 @@ class Peer:
         # without waking the thread that waits for its metadata or messages. If this thread waited
         # there, that voter would never be dialed again.
         was_dial_requested = is_measured = needs_longer_timeout = False
+        # A distant peer has a long round trip, which lengthens the time-outs (distance.py).
         had_distant_peer = distance.has_distant_peer()
         while not attempt.ended.wait(_POLL_SECONDS):
             if call.done() and not attempt.ended.wait(_POLL_SECONDS):
@@ -413,6 +419,7 @@ class Peer:
         return welcome
 
     def _report_call_error(self, error: grpc.RpcError) -> None:
+        """Record why the call was refused or has ended, and any problem for an operator."""
         code, details = error.code(), error.details() or ""
         if code == grpc.StatusCode.ALREADY_EXISTS:
             self._report_duplicate(details)
@@ -441,6 +448,7 @@ class Peer:
             _log.debug("the call to voter %d ended: %s %s", self._peer_id, code, details)
 
     def _report_duplicate(self, details: str) -> None:
+        """Handle a refusal as a duplicate. It becomes a problem after DUPLICATE_REPORT_SECONDS."""
         now = time.monotonic()
         if self._duplicate_since is None:
             self._duplicate_since = now

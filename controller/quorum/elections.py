@@ -26,7 +26,8 @@ DELAY_FACTOR_MAX = 10  # the most that late heartbeats multiply the timeout by
 class Elections:
     """Counts the pre-votes and votes of one voter, and chooses its election timeouts.
 
-    Times are in seconds of the library's clock.
+    Times are in seconds of a monotonic clock. `seconds_min` and `seconds_max` bound the usual
+    election timeout, and `source` provides its randomness.
     """
 
     def __init__(

@@ -77,6 +77,9 @@ class RaftEngine:
 
     `configured` contains the voters that the settings name. `is_founder` is whether this node was
     formatted as one of the first voters.
+
+    `state` receives the committed commands. `send` transmits a message to the node with the given
+    id. `source` provides the randomness of the election timeouts.
     """
 
     def __init__(
@@ -100,6 +103,7 @@ class RaftEngine:
         self._send = send
         self._outbox: list[tuple[int, Message]] = []
         """The messages that `_flush` will send, each with the id of its receiver."""
+        # The commands that wait to be appended, each as its entries and its callback.
         self._submitted: deque[tuple[list[bytes], Callable[[Outcome], None]]] = deque()
         self._awaiting_commit: dict[int, tuple[int, Callable[[Outcome], None]]] = {}
         """The term and the callback of each appended command, by the index of its last entry."""
@@ -108,7 +112,7 @@ class RaftEngine:
         """The leader, the term and the match index of the last successful response."""
         self._acknowledge_again_at = float("-inf")
         self._leader_commit: int | None = None
-        self._peer_directory_ids: dict[int, Uuid] = {}  # of the connected nodes
+        self._peer_directory_ids: dict[int, Uuid] = {}  # the directory id of each connected node
         last_applied = snapshots.recover(journal, state)
         self.members = Members(
             node_id, journal.header.directory_id, configured, is_founder=is_founder
@@ -231,6 +235,7 @@ class RaftEngine:
         """
         if self.is_empty():
             _log.info("all controllers are empty, so this one creates a new cluster")
+            # An entry's first byte marks it as a command (REGULAR) or as a no-op.
             self._add_entry(library.REGULAR + encode_voters(voters), self.last_log_index() + 1, 0)
             self._journal.sync()
             self._maybe_hasten_first_election()
@@ -330,6 +335,10 @@ class RaftEngine:
         self._outbox.append((receiver.id, message))
 
     def _flush(self) -> None:
+        """Send the outbox and sync the journal.
+
+        If a message relies on this voter's disk, sync first.
+        """
         messages, self._outbox = self._outbox, []
         if not self._journal.is_durable and any(
             isinstance(message, SENT_AFTER_SYNC) for _, message in messages
@@ -343,18 +352,18 @@ class RaftEngine:
         if self._has_apply_backlog or self._submitted:
             return 0.0
         now = library.now()
-        due = min(now + IDLE_SECONDS_MAX, self.changes.next_deadline())
+        next_turn_at = min(now + IDLE_SECONDS_MAX, self.changes.next_deadline())
         if self.is_leading():
             if self.raft.other_voters:
-                due = min(due, self.raft.heartbeat_deadline)
+                next_turn_at = min(next_turn_at, self.raft.heartbeat_deadline)
         else:
             # A heartbeat draws a new random election timeout without causing a turn. The new
             # deadline may be earlier than the current one, so wake up after the minimum timeout.
             soonest = now + self._timings.election_min_ms / 1000
-            due = min(due, soonest, self.raft.election_deadline)
+            next_turn_at = min(next_turn_at, soonest, self.raft.election_deadline)
         if self._snapshots.is_compacting:
-            due = min(due, now + 0.02)
-        return max(0.0, due - now + 0.0005)
+            next_turn_at = min(next_turn_at, now + 0.02)
+        return max(0.0, next_turn_at - now + 0.0005)
 
     # Replication: the follower
 
@@ -374,6 +383,7 @@ class RaftEngine:
         now = library.now()
         if raft.leader == leader:
             self._note_heartbeat_gap(self._elections.seconds_since_leader(now), now, heartbeats=1)
+        # A transfer target has been asked by the leader to hold an election at once.
         if not raft.is_transfer_target:
             raft.election_deadline = now + self._random_election_timeout()
             self._elections.cancel_pre_vote()
@@ -455,6 +465,9 @@ class RaftEngine:
         self._enqueue(leader, AppendEntriesResponse(term, next_index, success=success, reset=reset))
 
     def _check_uncommitted(self, index: int) -> None:
+        """Raise ConflictingLeader if the entry at `index`, which the leader contradicts, is
+        committed.
+        """
         if index <= self.raft.commit_index:
             raise ConflictingLeader(f"the leader contradicts the committed entry {index}")
 
@@ -465,6 +478,7 @@ class RaftEngine:
     # Replication: the leader
 
     def _on_append_entries_response(self, follower: Node, response: AppendEntriesResponse) -> None:
+        """Record how far a follower's log matches, or the index from which it needs entries."""
         raft = self.raft
         if response.term > raft.current_term:
             self._become_follower(response.term)
@@ -560,6 +574,10 @@ class RaftEngine:
             self._enqueue(voter, request)
 
     def _on_pre_vote(self, candidate: Node, request: PreVote) -> None:
+        """Grant or deny a pre-vote.
+
+        If the candidate's set of voters is outdated, also send the committed set.
+        """
         local_log_end = (self._last_log_term(), self.last_log_index())
         is_up_to_date = (request.last_log_term, request.last_log_index) >= local_log_end
         granted = (
@@ -626,6 +644,9 @@ class RaftEngine:
         self._update_check_quorum_timeout(now)
 
     def _update_check_quorum_timeout(self, now: float) -> None:
+        """Scale the time after which a leader that hears from no majority steps down, as the
+        election timeout is scaled.
+        """
         factor = self._elections.timeout_factor(now)
         self.raft.check_quorum_seconds = factor * self._timings.leader_fallback_ms / 1000
 
@@ -696,6 +717,7 @@ class RaftEngine:
             self.raft.send_append_entries()
 
     def _append_as_leader(self, entries: list[bytes], done: Callable[[Outcome], None]) -> None:
+        """Append the entries of one command. `done` receives the outcome of the last entry."""
         for entry in entries:
             index = self.last_log_index() + 1
             self._add_entry(library.REGULAR + entry, index, self.raft.current_term)
@@ -730,6 +752,7 @@ class RaftEngine:
     # The log
 
     def last_log_index(self) -> int:
+        # An entry is a tuple (command, index, term).
         return self._journal[-1][1]
 
     def _last_log_term(self) -> int:

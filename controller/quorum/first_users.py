@@ -13,6 +13,8 @@ If a crash comes before `voter.mark`, the folder is not formatted, and the next 
 
 The file is text: `version=1`, a line `user=` for each credential with its ScramCredentialRecord in
 Base64, and the CRC-32C of these lines. It contains no password, and only its owner can read it.
+
+`voter.mark` is the file that identifies a formatted metadata folder.
 """
 
 from __future__ import annotations

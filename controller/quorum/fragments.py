@@ -48,6 +48,7 @@ class FragmentReceipts:
         self._arrived: SimpleQueue[bool] = SimpleQueue()
 
     def expect(self) -> None:
+        """Make `read` wait for one more receipt, because a fragment is being sent."""
         self._expected.put(True)
 
     def read(self, call: Iterator[object]) -> None:
@@ -68,7 +69,11 @@ class FragmentReceipts:
 
 
 class FragmentSender:
-    """The sending end of one call. `receipts` blocks until the next receipt arrives."""
+    """Splits batches into fragments for one call.
+
+    `receipts` blocks until the next receipt arrives. The *window* is the most fragments that may be
+    sent without a receipt.
+    """
 
     def __init__(
         self,
@@ -104,6 +109,10 @@ class FragmentSender:
             )
 
     def _wait_for_window(self) -> None:
+        """Consume receipts until another fragment may be sent.
+
+        A quick receipt widens the window, and a slow one narrows it.
+        """
         while len(self._sent_ms) >= self._window:
             next(self._receipts)
             if self._clock.now_ms() - self._sent_ms.popleft() <= SLOW_RECEIPT_AFTER_MS:
@@ -113,7 +122,8 @@ class FragmentSender:
 
 
 def _empty_append_entries_for(messages: Sequence[raft_pb2.Message]) -> list[raft_pb2.Message]:
-    """Return a heartbeat with the term of the first AppendEntries in `messages`.
+    """Return a heartbeat (an empty InstallSnapshot, which is an AppendEntries on the wire) with the
+    term of the first AppendEntries in `messages`.
 
     Returns an empty list if there is no AppendEntries.
     """

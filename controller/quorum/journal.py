@@ -53,6 +53,9 @@ class SyncedState(NamedTuple):
     """The size and the checksum that the journal file must have after its last sync.
 
     `checksum` is the CRC-32C of the bytes up to `end`.
+
+    `size` includes the preallocated zeros, and `end` is where the records end. `generation` rises
+    by one whenever the file is replaced.
     """
 
     generation: int
@@ -105,6 +108,7 @@ class Journal:
         self, vfs: Vfs, folder: str, header: Header, *, preallocated_bytes: int, incarnation: int
     ) -> None:
         self.header = header
+        # How often a process has opened this journal.
         self.incarnation = incarnation
         self._vfs = vfs
         self._folder = folder
@@ -113,11 +117,13 @@ class Journal:
         self._size = 0
         self._end = layout.RECORDS_START
         self._durable_end = layout.RECORDS_START
+        # Encoded records that the next sync writes at `_end`.
         self._pending = bytearray()
         self._entries: list[Entry] = []
         self._term = 0
         self._voted_for: int | None = None
         self._commit_index = 1
+        # The commit index in the last COMMIT record, which may lag behind `_commit_index`.
         self._recorded_commit_index = 1
         self._compaction: Compaction | None = None
         self._is_broken = False
@@ -229,6 +235,7 @@ class Journal:
         return journal, scan, len(content)
 
     def _replay(self, body: bytes) -> None:
+        """Apply the body of one stored record to the state in memory."""
         match body[0]:
             case RecordKind.ENTRY:
                 entry = layout.parse_entry(body)
@@ -320,6 +327,7 @@ class Journal:
         return len(self._entries)
 
     def _destroy(self) -> None:
+        """Close the journal. pysyncobj calls this method by this name."""
         self.close()
 
     # Durability
@@ -359,6 +367,7 @@ class Journal:
             self._is_broken = True
 
     def _append(self, body: bytes) -> None:
+        """Queue a record in memory. The next sync writes it."""
         check(not self._is_broken, "the journal is closed or failed")
         position = self._end + len(self._pending)
         self._pending += layout.encode_record(body, position, self._durable_end, self.header.seed)
@@ -409,6 +418,7 @@ class Journal:
         self.synced = SyncedState(self.header.generation, self._size, self._end, checksum)
 
     def _run_or_mark_broken(self, action: Callable[[], _T]) -> _T:
+        """Run `action`. If it raises OSError, the journal accepts no more records."""
         check(not self._is_broken, "the journal is closed or failed")
         try:
             return action()
@@ -453,6 +463,7 @@ class Journal:
         self._rewrite_file(entries)
 
     def _rewrite_file(self, entries: list[Entry]) -> None:
+        """Replace the file with a new one that contains `entries`, in the calling thread."""
         compaction = self._prepare_new_file(entries)
         self._run_or_mark_broken(
             lambda: self.retry_while_disk_full(
@@ -474,6 +485,7 @@ class Journal:
         return Compaction(self._vfs, path, header, bodies, self._preallocated_bytes)
 
     def _append_tail(self, compaction: Compaction) -> None:
+        """Write and sync in the new file the records that were appended during the compaction."""
         content = bytearray()
         for body in compaction.tail:
             position = compaction.end + len(content)

@@ -136,7 +136,10 @@ def parse_vote(body: bytes) -> tuple[int, int | None]:
 
 
 def encode_record(body: bytes, position: int, durable: int, seed: int) -> bytes:
-    """Return the record for `body` at `position`, padded."""
+    """Return the record for `body` at `position`, padded.
+
+    `durable` is the position below which the file is synced, and `seed` is `Header.seed`.
+    """
     rest = struct.pack("<QQ", position, durable) + body
     record = struct.pack("<II", len(body), _crc32c.crc32c(rest, seed)) + rest
     return record + bytes(-len(record) % 8)
@@ -181,6 +184,9 @@ def _padded_size(body_size: int) -> int:
 
 
 def _record_at(content: bytes, position: int, seed: int) -> tuple[bytes, int] | None:
+    """Return (body, durable position) of the record at `position`, or None if no valid record is
+    there.
+    """
     if position + RECORD_HEADER_SIZE > len(content):
         return None
     size, crc, own_position, durable = _RECORD.unpack_from(content, position)
@@ -195,7 +201,10 @@ def _record_at(content: bytes, position: int, seed: int) -> tuple[bytes, int] | 
 def _readable_records_after(
     content: bytes, position: int, dirty_end: int, seed: int
 ) -> Iterator[tuple[int, int]]:
-    """Yield (position, durable position) for every readable record beyond `position`."""
+    """Yield (position, durable position) for every readable record beyond `position`.
+
+    `dirty_end` is the position after the file's last byte that is not zero.
+    """
     for candidate in range(position + 8, dirty_end - RECORD_HEADER_SIZE, 8):
         if _U64.unpack_from(content, candidate + 8)[0] != candidate:
             continue

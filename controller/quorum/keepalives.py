@@ -46,8 +46,8 @@ class SilenceTimer:
         self._since_ms = None
 
     def on_rival_connection(self, now_ms: int) -> bool:
-        """Record that another process claims the voter, and return whether the current caller
-        counts as dead.
+        """Record that another process tries to connect as this voter, and return whether the
+        current caller counts as dead.
         """
         since_ms = self._since_ms  # another thread may clear it
         if since_ms is None:

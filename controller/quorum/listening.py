@@ -55,7 +55,7 @@ REMEMBERED_PROCESSES_MAX = 64  # accepted processes that are remembered
 
 @dataclass(slots=True, eq=False)
 class _IncomingCall:
-    """An incoming call."""
+    """The accepted call of another voter."""
 
     peer_id: int
     directory_id: Uuid
@@ -64,6 +64,8 @@ class _IncomingCall:
     process.
     """
     process: int
+    """A random number that distinguishes two processes which run on copies of one metadata folder.
+    """
     context: grpc.ServicerContext
     silence: SilenceTimer = field(default_factory=SilenceTimer)
 
@@ -114,6 +116,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         self._pool = ThreadPoolExecutor(CALLS_MAX, thread_name_prefix="quorum-call")
 
     def start(self, host: str, port: int) -> int:
+        """Open the port and return its number. Raises ConfigError if it cannot be opened."""
         server = grpc.server(self._pool, options=SERVER_OPTIONS)
         raft_pb2_grpc.add_RaftServicer_to_server(self, server)
         target = str(Address(host, port))
@@ -121,6 +124,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             if self._tls is None:
                 port = server.add_insecure_port(target)
             elif self._tls.accepts_plaintext:
+                # gRPC cannot serve TLS and plaintext on one port, so `MixedPort` relays to two.
                 self._mixed_port = MixedPort(
                     server.add_secure_port("127.0.0.1:0", self._tls.server_credentials()),
                     server.add_insecure_port("127.0.0.1:0"),
@@ -171,6 +175,9 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
     def Exchange(  # noqa: N802 - the name in the proto
         self, request_iterator: Any, context: Any
     ) -> Iterator[raft_pb2.Nothing]:
+        """Serve one call: accept the caller, then pass its messages to `events` until the call
+        ends.
+        """
         call = self._accept(context)
         welcome = raft_pb2.Welcome(
             node_id=self._identity.node_id,
@@ -189,6 +196,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
                 call.silence.on_batch()
                 arrived: Sequence[raft_pb2.Message] = batch.messages
                 if batch.fragment:
+                    # A large batch arrives in fragments. Each gets a receipt (fragments.py).
                     yield raft_pb2.Nothing()
                     arrived = fragments.receive(batch)
                 if not arrived:  # a keepalive, or more fragments follow
@@ -210,6 +218,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
     def Status(  # noqa: N802 - the name in the proto
         self, request_iterator: Any, context: Any
     ) -> raft_pb2.VoterStatus:
+        """Return this controller's state to a caller whose handshake is valid."""
         hello = self._read_hello(context)
         if (fault := self._handshake_refusal(hello, context)) is not None:
             self._refusals.warn(context.peer(), fault)
@@ -273,6 +282,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
                 f"another process with the same metadata folder is connected as voter "
                 f"{call.peer_id}",
             )
+        # A lower incarnation means that the caller's folder has seen fewer starts.
         if call.number[0] < current.number[0] and call.sender not in self._accepted_processes:
             return (
                 grpc.StatusCode.PERMISSION_DENIED,
@@ -313,6 +323,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             raise
 
     def _handshake_refusal(self, hello: raft_pb2.Hello, context: Any) -> str | None:
+        """Return why the caller's handshake or certificate is refused, or None if neither is."""
         identity = self._identity
         chain = b"" if self._tls is None else peer_certificate_chain(context)
         if self._tls is not None and chain and (fault := self._tls.fault_of(chain)) is not None:

@@ -41,10 +41,11 @@ OTHER_DIRECTORY_TEXT: Final = "but the quorum expects"
 
 
 class Members:
-    """Membership of the quorum.
+    """Tracks the members of the quorum.
 
-    `configured` contains the voters that the settings name. `changed` is set
-    when `peers` may have changed. The thread that dials them resets it."""
+    `configured` contains the voters that the settings name. `changed` becomes True when the result
+    of `peers` may have changed, and the thread that dials the peers resets it.
+    """
 
     def __init__(
         self, node_id: int, directory_id: Uuid, configured: VoterSet, *, is_founder: bool
@@ -90,7 +91,10 @@ class Members:
         return self._history.at(index)
 
     def read_log(self, applied: tuple[int, VoterSet] | None, entries: Iterable[Entry]) -> None:
-        """Start from the set in the snapshot, and read the entries after it."""
+        """Start from the set in the snapshot, and read the entries after it.
+
+        `applied` is the index and the set from the snapshot, or None if the snapshot has no set.
+        """
         self._history = VoterHistory(*(applied or (0, self._configured)))
         for command, index, _ in entries:
             if index > self.index and (voters := voter_set_in_entry(command)) is not None:
@@ -116,6 +120,7 @@ class Members:
         before, self._commit_index = self._commit_index, commit_index
         if before < commit_index and before < self.index:
             self._on_change()
+        # If self-checks are on, verify that the cached values equal freshly computed ones.
         if checked.is_on:
             computed = self._find_directories(), self.is_member_of(self.voters)
             checked.compare(self, (self._directories, self._may_lead), computed)
@@ -158,8 +163,8 @@ class Members:
     # Whose messages are accepted
 
     def fault_of(self, node_id: int, directory_id: Uuid) -> str | None:
-        """Return why this voter rejects that node with that log directory, or None if it accepts
-        the node. Any thread may call this.
+        """Return why this voter rejects that node with that directory id, or None if it accepts the
+        node. Any thread may call this.
         """
         expected_ids = self._directories.get(node_id, ())
         if directory_id in expected_ids or expected_ids == {None}:
@@ -196,6 +201,9 @@ class Members:
         }
 
     def _known_sets(self) -> list[VoterSet]:
+        """Return all sets of nodes whose messages are accepted, as the module's docstring lists
+        them.
+        """
         learner, reported = self.learner, self._reported_voters
         sets = [current := self.voters]
         if self._commit_index < self.index:
@@ -254,6 +262,7 @@ class Members:
 
 
 def voter_set_in_entry(command: bytes) -> VoterSet | None:
+    """Return the set of voters in a log entry, or None if the entry contains something else."""
     if command[:1] != library.REGULAR:
         return None
     try:

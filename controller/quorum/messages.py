@@ -298,7 +298,10 @@ def _decode_entries(suffix: raft_pb2.LogSuffix) -> tuple[Entry, ...]:
 
 @dataclass(frozen=True, slots=True)
 class VoterIdentity:
-    """How this voter identifies itself in the handshake."""
+    """How this voter identifies itself in the handshake.
+
+    `incarnation` counts the starts of a process on this metadata folder.
+    """
 
     cluster_id: str
     node_id: int
@@ -310,6 +313,7 @@ class VoterIdentity:
     internal: Address | None = None
     """Where brokers reach this voter."""
     folder: str = ""
+    """The path of the metadata folder."""
     mount_point: str = ""
     """Where the file system that contains `folder` is mounted."""
 
@@ -339,7 +343,7 @@ class TransportEvents(Protocol):
     """
 
     def fault_of(self, peer_id: int, directory_id: Uuid) -> str | None:
-        """Return why the quorum rejects this node with this log directory, or None if it may
+        """Return why the quorum rejects this node with this directory id, or None if it may
         connect.
         """
         ...

@@ -117,7 +117,9 @@ class Progress:
     turn: int
     """The number of iterations of the Raft thread's loop. It rises at least twice a second."""
     disk_write: int | None = None
-    """The number of the test write that is under way (disk_probe.py)."""
+    """The sequence number of the test write that is checking the disk (disk_probe.py), or None if
+    none is under way.
+    """
     has_successor: bool = False
     """Whether this voter still acts as the leader, although a leader of a later term has sent it a
     message during the current iteration of the Raft thread's loop.
@@ -125,8 +127,9 @@ class Progress:
 
 
 class NotLeader(OttlaError):
-    """This voter does not lead, so the command is not applied and never will be. Ask
-    `leader_id`."""
+    """This voter does not lead, so the command is not applied and never will be. Send it to
+    `leader_id` instead.
+    """
 
     def __init__(self, leader_id: int | None) -> None:
         hint = "no leader is known" if leader_id is None else f"voter {leader_id} is"

@@ -41,7 +41,7 @@ class VoterMounts:
     """The folders of the other voters. Any thread may call `note` and `missing`."""
 
     def __init__(self, vfs: Vfs, folder: str) -> None:
-        """Read the file. Blocks."""
+        """Load the stored reports from the metadata folder `folder`. Blocks on the disk."""
         self._vfs = vfs
         self._path = f"{folder}/{FILE_NAME}"
         try:

@@ -13,6 +13,9 @@ voter is identified by its node id and the directory id of its metadata folder (
 With controller.quorum.auto.join.enable, a controller with an empty folder needs no operator, and
 auto_join.py reports what it waits for. A former voter whose disk was replaced or removed in the
 quorum never rejoins by itself, because an operator must decide which disk is the right one.
+
+In this module, `others` maps each other controller to the status that it has reported, or to the
+reason why it has reported none.
 """
 
 from __future__ import annotations

@@ -83,6 +83,7 @@ class Peers:
                 )
 
     def controllers(self) -> list[Address]:
+        """Return the internal listeners of the committed voters that have one in the stored set."""
         engine = self._engine
         if engine is None:
             return []
@@ -180,8 +181,10 @@ class Peers:
             for peer_id, addresses in engine.members.peers().items()
             if peer_id in voters
         }
+        # Has an entry for each running voter: 0 if it has caught up, and None if it has not.
         lags: dict[int, int | None] = {self._node_id: 0}
         for peer_id, status in self._status_calls.ask(peers).items():
+            # A string is the reason why the voter has reported no status.
             if isinstance(status, str):
                 if (
                     status == OLD_RELEASE_TEXT

@@ -151,6 +151,9 @@ class RaftMetadataLog:
         return self._voter.files
 
     def majority_silence_ms(self, term: int) -> int | None:
+        """Return the time since a majority last confirmed this voter as the leader of `term`, or
+        None.
+        """
         return self._voter.majority_silence_ms(term)
 
     def progress(self) -> Progress:
@@ -234,9 +237,11 @@ class RaftMetadataLog:
             self._on_voter_ended(None)
 
     def report_searching_brokers(self, broker_ids: frozenset[int]) -> None:
+        """Report to the leader which brokers ask this controller for the active controller."""
         self._voter.search_reports.report(broker_ids, elapsed_ms())
 
     def brokers_searching_at_followers(self) -> dict[int, frozenset[int]]:
+        """Return, for each follower, the brokers that ask it for the active controller."""
         return self._voter.search_reports.follower_reports(elapsed_ms())
 
     def was_asked_to_lead(self, term: int) -> bool:
@@ -320,6 +325,7 @@ class RaftMetadataLog:
         except ProtocolError as error:
             if error.code != ErrorCode.NOT_CONTROLLER:
                 raise
+            # A leader does not remove itself. It resigns, so that its successor can remove it.
             if not await self.resign(timeout_ms):
                 raise ProtocolError(
                     ErrorCode.REQUEST_TIMED_OUT,
@@ -373,6 +379,10 @@ class RaftMetadataLog:
     async def _post_and_await_outcome(
         self, event: Callable[[Callable[[Outcome], None]], Event], timeout_ms: int
     ) -> Proposal:
+        """Send an event to the voter's thread, and return its outcome or raise the matching error.
+
+        `event` builds the event from the callback that receives the outcome.
+        """
         future: asyncio.Future[Outcome] = self._loop.create_future()
 
         def done(outcome: Outcome) -> None:
@@ -399,6 +409,7 @@ class RaftMetadataLog:
                 raise ProposalLost("the outcome of the command is unknown; it may be applied")
 
     def _leader_hint(self) -> int | None:
+        """Return the leader that a refused caller should try, which is never this node."""
         leader_id = self._voter.published.leader_id
         return None if leader_id == self._node_id else leader_id
 

@@ -160,6 +160,7 @@ def replacement_steps(own: LocalController, others: Statuses, *, is_running: boo
     others form a majority. The leader may depend on this controller, and keeps leading for a moment
     after this controller has stopped.
     """
+    # The node must be stopped first only if it is running.
     rejoin = [stop_node_step(own.node_id)] * is_running + rejoin_steps(own, others)
     leader = find_leader_status(others)
     if leader is not None and not (leader.needs_voter or is_running):

@@ -50,6 +50,7 @@ class StoredVoter:
 
     state: ClusterState
     offset: int
+    """The log index of the last command that changed `state`."""
     term: int
     index: int
 
@@ -98,6 +99,7 @@ def _read_folder(vfs: Vfs, folder: str) -> tuple[StoredVoter | None, bool]:
         )
         if entries and entries[0][1] <= index and latest_snapshot.last not in entries:
             entries = []  # a snapshot from the leader was about to replace these entries
+    # An entry is a tuple (command, index, term).
     if entries and entries[0][1] > index:
         raise ConfigError(f"{folder} lacks the entries before {entries[0][1]}")
     for command, entry_index, entry_term in entries:

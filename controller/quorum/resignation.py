@@ -42,6 +42,7 @@ class Resignation:
 
     @property
     def disk_write(self) -> int | None:
+        """The number of the disk probe's test write that is under way, or None."""
         return None if self.probe is None else self.probe.write_number
 
     def is_due(self) -> bool:

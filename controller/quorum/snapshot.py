@@ -56,8 +56,14 @@ class Snapshot:
 
     previous: Entry
     last: Entry
+    """The last applied entry, as (command, index, term). `previous` is the entry before it."""
     partial: CommandAssembler
+    """The parts of a split command that is not applied completely."""
     voters: tuple[int, VoterSet] | None
+    """The index of the entry with the current set of voters, and that set.
+
+    None for the initial voters.
+    """
     state: bytes
 
     @property

@@ -3,6 +3,8 @@
 The *journal* is the file with the Raft log. A *compaction* writes a snapshot of the applied state,
 and a new journal without the entries that the snapshot covers. A *purge* is a compaction that is
 forced in order to remove a deleted secret from both files.
+
+An entry of the journal is a tuple (command, index, term).
 """
 
 from __future__ import annotations
@@ -80,6 +82,7 @@ class SnapshotStore:
         self._bytes_after_compaction = 0
         self._is_purge_unfinished = False
         self._retry_at = float("-inf")
+        # The worker's future, the new journal file, and the index of the new snapshot.
         self._running_compaction: tuple[Future[None], Compaction, int] | None = None
         self._outgoing: dict[Node, OutgoingSnapshot] = {}
         self._incoming = IncomingSnapshot()
@@ -102,15 +105,17 @@ class SnapshotStore:
         """
         loaded = load_snapshot(self._vfs, self._folder)
         path = f"{self._folder}/{FILE_NAME}"
-        first = journal[0][1] if len(journal) else 0
+        first_index = journal[0][1] if len(journal) else 0
         if loaded is None:
-            if first > 1:
-                raise damaged_file_error(path, f"it is missing, but the journal begins at {first}")
+            if first_index > 1:
+                raise damaged_file_error(
+                    path, f"it is missing, but the journal begins at {first_index}"
+                )
             return 1
         snapshot, _ = loaded
-        if first > snapshot.index:
+        if first_index > snapshot.index:
             raise damaged_file_error(
-                path, f"it ends at {snapshot.index}, but the journal begins at {first}"
+                path, f"it ends at {snapshot.index}, but the journal begins at {first_index}"
             )
         if not _contains_last_entry(journal, snapshot):
             journal.replace_entries(snapshot.entries)
@@ -123,6 +128,7 @@ class SnapshotStore:
                 path, f"the controller cannot read its state: {error}"
             ) from error
         self._on_new_snapshot(snapshot.index, journal)
+        # A crash interrupted a purge: the snapshot is purged, but the journal is not.
         if snapshot.previous[0] == _PURGED_COMMAND and journal[0] != snapshot.previous:
             self._is_purge_unfinished = True
         return snapshot.index
@@ -138,19 +144,22 @@ class SnapshotStore:
         return self._running_compaction is not None
 
     def step(self, journal: Journal, state: AppliedState, applied: int, now: float) -> None:
-        """Begin a compaction that is due, or finish one whose files are written."""
+        """Begin a compaction that is due, or finish one whose files are written.
+
+        `applied` is the index of the last applied entry.
+        """
         if self._running_compaction is not None:
             if self._running_compaction[0].done():
                 self._finish_compaction(journal, now)
             return
-        grown = journal.bytes_used - self._bytes_after_compaction
-        due = applied > self._snapshot_index and (
+        grown_bytes = journal.bytes_used - self._bytes_after_compaction
+        is_due = applied > self._snapshot_index and (
             applied - self._snapshot_index >= self._timings.snapshot_entries
-            or grown >= self._timings.snapshot_bytes
+            or grown_bytes >= self._timings.snapshot_bytes
         )
         position = applied - journal[0][1]
         is_purge = self._snapshot_index <= state.purge_index < applied or self._is_purge_unfinished
-        if not (due or is_purge or self.is_rewrite_due) or position < 1 or now < self._retry_at:
+        if not (is_due or is_purge or self.is_rewrite_due) or position < 1 or now < self._retry_at:
             return
         command, index, term = journal[position - 1]
         previous = (_PURGED_COMMAND if is_purge else command, index, term)

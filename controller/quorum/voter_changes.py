@@ -86,13 +86,15 @@ class _PendingChange:
     """The entry that the new voter must reach in this round."""
     round_started_at: float
     waits_because: str = ""
+    """Why the new set is not appended yet, or an empty string."""
 
 
 class VoterChanges:
-    """Changes of the voter set.
+    """Carries out one change of the voter set at a time.
 
-    `own_id` is this leader's node id. Times are in seconds of the library's
-    clock."""
+    `own_id` is this leader's node id. `round_seconds` is the longest round in which a learner
+    counts as caught up. Times are in seconds of a monotonic clock.
+    """
 
     def __init__(self, leader: Leader, own_id: int, round_seconds: float) -> None:
         self._leader = leader
@@ -319,6 +321,7 @@ class VoterChanges:
             self._leader.drop_learner()
 
     def _decline_unless_ready(self, done: OutcomeCallback) -> bool:
+        """Return whether no change can begin now. In that case, `done` has received the reason."""
         if not self._leader.is_ready_leader():
             done(Refused(self._leader.leader_id()))
             return True
@@ -336,15 +339,19 @@ class VoterChanges:
         return False
 
     def _record_founder_directories(self) -> None:
+        """Append a set with the directory ids of the connected founders that have none in the set
+        yet.
+        """
         leader = self._leader
         voters = leader.voter_set()
         if all(node.directory_id for node in voters.voters.values()):
             return
-        named = voters.with_directories(leader.connected_directories())
-        if named != voters and not leader.has_uncommitted_voters():
-            leader.append_voters(named, lambda _: None)
+        with_directories = voters.with_directories(leader.connected_directories())
+        if with_directories != voters and not leader.has_uncommitted_voters():
+            leader.append_voters(with_directories, lambda _: None)
 
     def _catch_up_failure(self, node_id: int, node: VoterNode) -> str:
+        """Return the message for a learner that has not caught up by its deadline."""
         host, port = node.raft or ("an unknown address", 0)
         if self._leader.connected_directories().get(node_id) != node.directory_id:
             return (

@@ -106,6 +106,10 @@ class VoterFiles:
         return damaged
 
     def _is_journal_intact(self) -> bool:
+        """Return whether the journal file has the size and the checksum of its last sync.
+
+        A file that is being replaced counts as intact.
+        """
         if (synced := self._journal.synced) is None:
             return True
         with contextlib.suppress(FileNotFoundError), self._open(journal.FILE_NAME) as file:

@@ -126,6 +126,7 @@ class VoterThread:
         self.transferred_term = 0
         """The term for which a leader last asked this voter to take over."""
         self.state = AppliedState(state_machine)
+        # The leadership that this thread reported last. Any thread may read it.
         self.published = Leadership(None, 0, False)
 
     # For other threads
@@ -155,6 +156,8 @@ class VoterThread:
         reported_index, voters = reported
         if was_voter and members.is_member_of(voters):
             return None
+        # `reported` is a later set that another voter has sent. A huge gap in the index means that
+        # `ottla recover` has built a new quorum.
         is_of_other_quorum = (
             members.index == 0 or reported_index >= members.index + RECOVERY_INDEX_JUMP
         )
@@ -204,6 +207,7 @@ class VoterThread:
         return 0 if self._engine is None else self._engine.unapplied_count()
 
     def post(self, event: Event) -> None:
+        """Send an event to this thread. Any thread may call this."""
         if isinstance(event, Stop):
             self._space_wait.cancel()
         self._inbox.put(event)
@@ -233,9 +237,7 @@ class VoterThread:
     # What the transport reports, from its threads
 
     def fault_of(self, peer_id: int, directory_id: Uuid) -> str | None:
-        """Return why this voter rejects a node with this log directory (SAFETY.md, rule 3), or
-        None.
-        """
+        """Return why this voter rejects this node and directory id (SAFETY.md, rule 3), or None."""
         engine = self._engine
         return (
             "this voter is not ready"
@@ -322,6 +324,10 @@ class VoterThread:
         tls: QuorumTls | None,
         timings: Timings,
     ) -> tuple[RaftEngine, Transport]:
+        """Lock the folder, and create the engine and the transport.
+
+        `undo` collects the calls that close them.
+        """
         try:
             vfs.mkdirs(directory)
             lock = vfs.lock(f"{directory}/{LOCK_NAME}")
@@ -392,6 +398,9 @@ class VoterThread:
         return engine, transport
 
     def _add_stamp_and_report(self, message: Message) -> Message:
+        """Add the leader's send time (contacts.py) and the brokers that look for the active
+        controller (search_reports.py) to an outgoing message.
+        """
         now_ms = elapsed_ms()
         return self.search_reports.attach_report(
             self._contacts.stamp_message(message, now_ms), now_ms
@@ -454,10 +463,10 @@ class VoterThread:
 
     def _handle_events(self, engine: RaftEngine, seconds: float) -> bool:
         """Pass events to the engine until a turn is due. Returns False when the thread must end."""
-        due = library.now() + seconds
+        turn_at = library.now() + seconds
         for _ in range(EVENTS_PER_TURN_MAX):
             try:
-                event = self._inbox.get(timeout=max(0.0, due - library.now()))
+                event = self._inbox.get(timeout=max(0.0, turn_at - library.now()))
             except queue.Empty:
                 break
             if isinstance(event, MessagesReceived):
@@ -467,7 +476,8 @@ class VoterThread:
                 return False
             else:
                 self._handle_event(engine, event)
-            due = float("-inf")
+            # A turn is needed, so handle only the events that are already waiting.
+            turn_at = float("-inf")
         if not self._inbox_drained.is_set():
             self._inbox_drained.set()
         return True

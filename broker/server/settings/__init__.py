@@ -57,7 +57,11 @@ from storage.process.setting_fields import (
 
 @dataclass(frozen=True, slots=True)
 class NodeSettings:
-    """All settings of one node. Each section's class is declared next to the code that uses it."""
+    """All settings of one node. Each section's class is declared next to the code that uses it.
+
+    The arguments of `section` say when the section has an effect: the role that the node needs, and
+    any further setting or kind of listener.
+    """
 
     identity: IdentitySettings = section(ANY_ROLE)
     addresses: AddressSettings = section(ANY_ROLE)
@@ -85,7 +89,9 @@ class NodeSettings:
     audit: AuditSettings = section(BROKER_ROLE)
     web: WebSettings = section(BROKER_ROLE, "http.listener")
     listener_overrides: Mapping[str, Mapping[str, Any]] = listener_values()
+    """The values that apply to only one listener, by the listener's name."""
     given: frozenset[str] = explicit_setting_names()
+    """The names of the settings that were set explicitly, and do not just have their defaults."""
     remarks: tuple[str, ...] = ()
     """Warnings about values that the node was given but does not use. `validate` returns them."""
 

@@ -100,6 +100,7 @@ def _check_cluster_id(settings: NodeSettings) -> None:
 
 
 def _check_topic_defaults(settings: NodeSettings) -> None:
+    """Raise ConfigError if the defaults of topics or the settings of the audit log are invalid."""
     fault = topic_configs_fault(settings.control.topic_defaults)
     if fault is not None:
         raise ConfigError(f"defaults of topics: {fault}")
@@ -204,15 +205,15 @@ def _require_values(settings: NodeSettings) -> None:
     This can happen although the setting has a default: an empty environment variable, as from
     ``${NAME:-}``, overrides the default with an empty value.
     """
-    needed = {"process.roles": settings.identity.process_roles}
+    required_values = {"process.roles": settings.identity.process_roles}
     if settings.identity.is_broker:
-        needed |= {
+        required_values |= {
             "listeners": settings.addresses.listeners,
             "log.dirs": settings.identity.log_dirs,
         }
     if settings.identity.is_controller:
-        needed["metadata.log.dir"] = tuple(settings.identity.metadata_log_dir)
-    for name, value in needed.items():
+        required_values["metadata.log.dir"] = tuple(settings.identity.metadata_log_dir)
+    for name, value in required_values.items():
         if not value:
             raise ConfigError(f"{name} is empty; give it a value, or leave it out for the default")
 
@@ -233,6 +234,7 @@ def _listeners_by_name(
 
 
 def _validate_proxies(settings: NodeSettings) -> list[str]:
+    """Warn of listeners that trust every address as a proxy (a network with prefix length 0)."""
     return [
         f"{TRUSTED_PROXIES}: listener {listener.name} trusts {network}, so every client can claim "
         "any address; name only the load balancers"
@@ -245,6 +247,7 @@ def _validate_proxies(settings: NodeSettings) -> list[str]:
 
 
 def _validate_client_listeners(settings: NodeSettings) -> list[str]:
+    """Check that the bound and the advertised client listeners fit together. Returns warnings."""
     bound = _listeners_by_name("listeners", settings.addresses.client_listeners())
     advertised = _listeners_by_name("advertised.listeners", settings.addresses.advertised())
     if "CONTROLLER" in bound.keys() - advertised.keys():
@@ -270,6 +273,7 @@ def _validate_client_listeners(settings: NodeSettings) -> list[str]:
                 f"advertised.listeners: {address} stands for {addresses.count(address)} listeners; "
                 "clients of both would reach the same one, so give each a port of its own"
             )
+    # These two calls only parse their settings, and raise ConfigError if they are invalid.
     settings.client_tls.principal_rules()
     settings.access.super_principals()
     _check_listener_names(settings, bound)
@@ -294,10 +298,12 @@ def _check_listener_names(settings: NodeSettings, bound: Mapping[str, ListenerAd
 def _validate_client_listener(
     settings: NodeSettings, listener: ClientListener, reads_files: bool
 ) -> list[str]:
+    """Check the TLS and SASL settings of one client listener. Returns warnings."""
     bound, tls = listener.bound, listener.tls
     where = f"listener {bound.name} on {bound.address}"
-    is_open = not is_loopback(bound.address.host)
+    is_beyond_loopback = not is_loopback(bound.address.host)
     warnings = []
+    # Called only for its ConfigError.
     tls.principal_rules()
     if bound.uses_sasl and not listener.sasl.mechanisms:
         raise ConfigError(
@@ -309,7 +315,7 @@ def _validate_client_listener(
         warnings += check_oauth_settings(
             listener.sasl.oauth,
             bound.name,
-            is_open=is_open or bool(proxies),
+            is_open=is_beyond_loopback or bool(proxies),
             reads_files=reads_files,
         )
     if bound.uses_tls:
@@ -321,13 +327,13 @@ def _validate_client_listener(
         if reads_files:
             _require_files("ssl", certificate=tls.certificate, key=tls.key, ca=tls.authority)
             warnings += tls.check(listener.advertised_host)
-        if is_open and not bound.uses_sasl and tls.client_auth != "required":
+        if is_beyond_loopback and not bound.uses_sasl and tls.client_auth != "required":
             warnings.append(
                 f"{where} encrypts, but does not authenticate clients: anyone who reaches it can "
                 "read, write and delete every topic; set ssl.client.auth=required and "
                 "ssl.ca.location to admit known ones, or use SASL_SSL"
             )
-    elif is_open:
+    elif is_beyond_loopback:
         _check_plaintext_allowed(settings, f"listeners: {bound.name} on {bound.address}")
         if bound.uses_sasl:
             warnings.append(
@@ -345,6 +351,10 @@ def _validate_client_listener(
 def _validate_internal_listeners(
     settings: NodeSettings, reads_files: bool, tries_grpc: bool
 ) -> list[str]:
+    """Check the TLS between nodes, or that the listeners between nodes may use plaintext.
+
+    Returns warnings.
+    """
     certificate, key = settings.node_tls.certificate, settings.node_tls.key
     authority = settings.node_tls.authority
     migration = settings.node_tls.migration
@@ -355,6 +365,7 @@ def _validate_internal_listeners(
             warnings += check_node_tls(
                 settings.node_tls, settings.own_node(), tries_grpc=tries_grpc
             )
+        # While a cluster migrates to TLS, the listeners may still accept plaintext.
         if migration == "none":
             return warnings
     elif (

@@ -39,11 +39,13 @@ def no_effect_warnings(settings: NodeSettings) -> list[str]:
     specs = declared_settings(NodeSettings)
     by_name = values(settings)
     listeners = settings.client_listeners() if identity.is_broker else []
+    # Everything that a setting can need: the other settings, and the kinds of listeners.
     present = {**by_name, **_listener_kinds(listeners)}
     causes: dict[str, list[str]] = defaultdict(list)
     for name in sorted(settings.given):
         spec = specs[name]
         if spec.role and spec.role not in identity.process_roles:
+            # The chained test means: `name` is a folder setting, and both of these were given.
             is_expected = identity.is_shared_between_roles or (
                 name in _FOLDER_SETTINGS <= settings.given
             )
@@ -64,6 +66,7 @@ def no_effect_warnings(settings: NodeSettings) -> list[str]:
 
 
 def _listener_kinds(listeners: Sequence[ClientListener]) -> dict[str, bool]:
+    """Return for TLS, SASL and OAuth whether any of the listeners uses it."""
     with_sasl = [listener for listener in listeners if listener.bound.uses_sasl]
     return {
         TLS_LISTENER: any(listener.bound.uses_tls for listener in listeners),

@@ -61,6 +61,7 @@ def exposure_of(settings: NodeSettings) -> Exposure:
         return Exposure(closed="http.console.enable and http.api.enable are false")
     listener = _choose_client_listener(settings.client_listeners(), web.client_listener)
     name, has_tls = listener.bound.name, listener.bound.uses_tls
+    # Called only to raise ConfigError for an invalid base path.
     web.base()
     _check_advertised(web.advertised_url)
     has_sign_on = bool(web.sign_on.issuer)
@@ -150,6 +151,10 @@ def _check_proxies(web: WebSettings) -> Iterator[str]:
 
 
 def _check_sign_on(settings: NodeSettings) -> Iterator[str]:
+    """Check the settings of single sign-on (OpenID Connect).
+
+    Yields warnings, and raises ConfigError.
+    """
     sign_on = settings.web.sign_on
     if bool(sign_on.issuer) != bool(sign_on.client_id):
         raise ConfigError("single sign-on needs both http.oidc.issuer and http.oidc.client.id")
@@ -208,6 +213,7 @@ def is_secure_url(url: str) -> bool:
 
 
 def _choose_client_listener(listeners: list[ClientListener], name: str | None) -> ClientListener:
+    """Return the listener called `name`, or the most secure one if no name is given."""
     if not name:
         return max(
             listeners,

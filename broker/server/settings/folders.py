@@ -29,24 +29,26 @@ def check_folders(settings: IdentitySettings) -> list[str]:
 
     Raises ConfigError if folders would harm each other, or if a name is probably a mistake.
     """
-    named = [("metadata.log.dir", settings.metadata_log_dir)] if settings.is_controller else []
+    folders = [("metadata.log.dir", settings.metadata_log_dir)] if settings.is_controller else []
     if settings.is_broker:
-        named += [("log.dirs", folder) for folder in settings.log_dirs]
-    for name, folder in named:
+        folders += [("log.dirs", folder) for folder in settings.log_dirs]
+    for name, folder in folders:
         fault = name_fault(folder)
         if fault is not None and not os.path.lexists(folder):
             raise ConfigError(f"{name}: '{folder}' {fault}")
         refuse_kafka_data(name, folder)
     if not settings.is_broker:
         return []
-    real = [(name, folder, os.path.realpath(folder)) for name, folder in named]
-    for (name, folder, real_path), (other_name, other, other_real_path) in combinations(real, 2):
+    resolved = [(name, folder, os.path.realpath(folder)) for name, folder in folders]
+    for (name, folder, real_path), (other_name, other, other_real_path) in combinations(
+        resolved, 2
+    ):
         if real_path == other_real_path and name == other_name:
             raise ConfigError(
                 f"log.dirs names a directory twice: {folder}, {other}; name each disk once"
             )
     warnings = []
-    for (name, folder, inner), (other_name, other, outer) in permutations(real, 2):
+    for (name, folder, inner), (other_name, other, outer) in permutations(resolved, 2):
         if (
             other_name != "log.dirs"
             or inner == outer
@@ -75,6 +77,7 @@ def refuse_kafka_data(setting: str, folder: str) -> None:
     def contains(*names: str) -> bool:
         return any(os.path.exists(os.path.join(folder, name)) for name in names)
 
+    # Ottla writes STOP_MARK_FILE in a log directory, and voter.mark in a metadata folder.
     if contains(*_KAFKA_FILES) and not contains(STOP_MARK_FILE, "voter.mark"):
         raise ConfigError(
             f"{setting}: '{folder}' contains data of Apache Kafka, which Ottla cannot use in "
@@ -93,6 +96,7 @@ def check_archive(settings: NodeSettings) -> list[str]:
     from storage.archive.urls import parse_url
 
     folder = parse_url(settings.archive.url)
+    # The archive is a bucket, not a folder.
     if not isinstance(folder, str):
         return []
     fault = name_fault(folder)

@@ -48,6 +48,9 @@ class LiveSettings:
             listener(self.now)
 
     def _on_delta(self, delta: MetadataDelta) -> None:
+        """Recompute the effective settings if a change of the metadata concerns this broker's
+        settings.
+        """
         if not delta.snapshot and delta.configs.isdisjoint(self._resources):
             return
         dynamic = self._cache.state.dynamic_broker_configs(self.base.node_id)
@@ -67,8 +70,8 @@ class LiveSettings:
             return
         for name in sorted(values.keys() | self._run_time_values.keys()):
             if values.get(name) != self._run_time_values.get(name):
-                shown = values.get(name, "as this node's file says")
-                logger.info("%s is now %s", name, shown)
+                value_text = values.get(name, "as this node's file says")
+                logger.info("%s is now %s", name, value_text)
         self._run_time_values = values
         for listener in self._listeners:
             listener(self.now)

@@ -49,6 +49,7 @@ def load_node_settings(path: str, environment: dict[str, str]) -> LoadedSettings
     texts = _given_texts(loaded)
     for name in filter(_PATH_SETTINGS.fullmatch, texts):
         _check_encodable(name, texts[name])
+    # Warn of values that contain invisible characters.
     invisible = (invisible_warning(name, text) for name, text in texts.items())
     warnings = (*ignored_variable_warnings(environment, names), *filter(None, invisible))
     return (

@@ -48,20 +48,22 @@ def fit_to_memory(
     limit_bytes = memory.node_bytes(container_bytes)
     if limit_bytes == UNLIMITED or not settings.identity.is_broker:
         return replace(loaded, settings=settings)
-    budget, given = MemoryBudget(limit_bytes), values(settings)
-    fitting = {
+    budget, current_values = MemoryBudget(limit_bytes), values(settings)
+    limits = {
         name: budget.item_limit_for(buffer.use, buffer.unit_bytes)
         for name, buffer in _BUFFER_SETTINGS.items()
     }
-    above = [name for name in fitting if given[name] > fitting[name]]
-    lowered = {name: fitting[name] for name in above if name not in loaded.sources}
-    kept = [name for name in above if name in loaded.sources]
+    too_large = [name for name in limits if current_values[name] > limits[name]]
+    lowered = {name: limits[name] for name in too_large if name not in loaded.sources}
+    explicit_names = [name for name in too_large if name in loaded.sources]
     warnings = []
-    needed = sum(given[name] * _BUFFER_SETTINGS[name].unit_bytes for name in kept)
-    if needed > limit_bytes // 2:
-        advice = ", ".join(f"{name} to {fitting[name]}" for name in kept)
+    needed_bytes = sum(
+        current_values[name] * _BUFFER_SETTINGS[name].unit_bytes for name in explicit_names
+    )
+    if needed_bytes > limit_bytes // 2:
+        advice = ", ".join(f"{name} to {limits[name]}" for name in explicit_names)
         warnings.append(
-            f"the settings allow buffers of {needed // MIB} MiB, too much for this node's "
+            f"the settings allow buffers of {needed_bytes // MIB} MiB, too much for this node's "
             f"{limit_bytes // MIB} MiB of memory; raise the memory limit, or lower {advice}"
         )
     if container_bytes is not None and memory.limit_bytes * nodes > container_bytes:

@@ -3,6 +3,8 @@
 `convert` runs a series of steps on a shared `ConversionDraft`. The *source* is the Kafka
 configuration. A step records a *problem* if the user must fix something before a node may start,
 and a *note* for information.
+
+`draft.refuse` records a problem and continues. `draft.drop` removes a setting and records why.
 """
 
 from __future__ import annotations
@@ -106,6 +108,7 @@ def convert(
 
 
 def _convert_names_and_units(draft: ConversionDraft) -> None:
+    """Replace Kafka's alternative names and units, such as log.retention.hours, with Ottla's."""
     values = draft.values
     for name in ("node.id", "broker.id", "log.dirs", "cluster.id"):
         if values.get(name) in ("", "-1"):  # Kafka treats these values as unset
@@ -160,9 +163,13 @@ def _convert_cluster_id(draft: ConversionDraft) -> None:
 
     Every node derives the same id from the same text.
     """
-    given = draft.values.get("cluster.id")
-    if given and not re.fullmatch(r"[\w-]{22}", given, re.ASCII) and not _PLACEHOLDER.search(given):
-        derived = uuid_text(hashlib.sha256(given.encode(errors="replace")).digest()[:16])
+    cluster_id = draft.values.get("cluster.id")
+    if (
+        cluster_id
+        and not re.fullmatch(r"[\w-]{22}", cluster_id, re.ASCII)
+        and not _PLACEHOLDER.search(cluster_id)
+    ):
+        derived = uuid_text(hashlib.sha256(cluster_id.encode(errors="replace")).digest()[:16])
         draft.values["cluster.id"] = derived
         draft.notes.append(f"cluster.id must be 22 characters of base64, so it becomes {derived}")
 
@@ -205,6 +212,7 @@ def _check_value(draft: ConversionDraft, name: str, spec: SettingSpec) -> None:
 
 
 def _drop_unknown(draft: ConversionDraft, name: str) -> None:
+    """Remove a name that is no setting of Ottla, and record a problem, a note or the reason."""
     base, _, ending = name.rpartition(".")
     is_setting = base in (
         *declared_settings(NodeSettings),
@@ -235,6 +243,9 @@ def _drop_unknown(draft: ConversionDraft, name: str) -> None:
 
 
 def _validate_result(draft: ConversionDraft) -> None:
+    """Run a node's checks on the converted settings, and record the errors that are not reported
+    yet.
+    """
     required = {"node.id": "1", "cluster.id": PLACEHOLDER_CLUSTER_ID}
     for name in required:
         if name not in draft.values and name not in draft.missing:

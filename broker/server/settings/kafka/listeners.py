@@ -3,6 +3,9 @@
 In Ottla, `listeners` contains only the listeners for clients, and this step keeps those. It removes
 Kafka's controller listeners from the setting. quorum.py then derives Ottla's listeners between
 nodes from the returned `KafkaListeners`.
+
+`draft` is the conversion in progress. `draft.refuse` records a problem that the user must fix, and
+`draft.drop` removes a setting and records why.
 """
 
 from __future__ import annotations
@@ -54,11 +57,11 @@ def convert_listeners(draft: ConversionDraft, hostname: str | None) -> KafkaList
     protocols = _protocols_by_listener(draft, controller_names)
     bound = _parse(draft, "listeners", protocols)
     advertised = _parse(draft, _ADVERTISED_LISTENERS_SETTING, protocols)
-    named = {listener.name for listener in advertised}
+    advertised_names = {listener.name for listener in advertised}
     advertised += [
         _with_host(listener, "") if is_wildcard(listener.address.host) else listener
         for listener in bound
-        if listener.name not in named
+        if listener.name not in advertised_names
     ]
     is_broker = draft.items("process.roles") != ["controller"]
     clients = [
@@ -150,6 +153,10 @@ def _convert_host_and_port(draft: ConversionDraft) -> None:
 
 
 def _protocols_by_listener(draft: ConversionDraft, controller_names: list[str]) -> dict[str, str]:
+    """Return the security protocol of each listener name.
+
+    A controller listener defaults to PLAINTEXT, unless its name begins with SSL or SASL.
+    """
     protocols: dict[str, str] = {}
     for entry in draft.items(_PROTOCOL_MAP):
         name, _, protocol = map(_normalize_name, entry.partition(":"))
@@ -173,6 +180,9 @@ def _parse(
 
 
 def _rename_listener_settings(draft: ConversionDraft, clients: list[ListenerAddress]) -> None:
+    """Normalize the listener's name in each `listener.name.*` setting, and drop those of no client
+    listener.
+    """
     names = {client.name for client in clients}
     for name in [key for key in draft.values if key.startswith(LISTENER_PREFIX)]:
         listener, _, setting = name.removeprefix(LISTENER_PREFIX).partition(".")

@@ -9,6 +9,8 @@ Ottla's listeners between nodes (left) are derived from Kafka's (right):
 Each node's configuration (the *source*) is converted without seeing those of the other nodes, yet
 all nodes must compute the same addresses for the voters. The port offset is therefore a constant.
 It is not 1, 1,000 or 10,000, because many setups have their other listeners there.
+
+`draft` is the conversion in progress. `draft.refuse` records a problem that the user must fix.
 """
 
 from __future__ import annotations
@@ -72,9 +74,9 @@ def _check_node_security(draft: ConversionDraft, listeners: KafkaListeners) -> N
                 hosts.append(parse_address(draft.values[name], name).host)
     if draft.values.get(_CERTIFICATE_SETTING):
         return
-    is_open = not all(map(is_loopback, hosts))
+    is_beyond_loopback = not all(map(is_loopback, hosts))
     if listeners.needs_inter_node_security and (
-        is_open or not hosts
+        is_beyond_loopback or not hosts
     ):  # no hosts: the voters are not known
         draft.refuse(
             "Kafka's nodes use TLS or SASL with each other. For that, Ottla's nodes on several "
@@ -83,7 +85,7 @@ def _check_node_security(draft: ConversionDraft, listeners: KafkaListeners) -> N
             "('ottla certs' issues them), or accept open connections with allow.plaintext=true",
             "internal.listener",
         )
-    elif is_open:
+    elif is_beyond_loopback:
         draft.values.setdefault("allow.plaintext", "true")
 
 
@@ -93,6 +95,10 @@ def _set_node_addresses(
     given: AddressSettings,
     guesses_lone_broker: bool,
 ) -> None:
+    """Derive the node's roles if they are missing, and set its addresses for other nodes.
+
+    `given` contains the voters and bootstrap servers of the source.
+    """
     node_id, voters = draft.number("node.id", 1), given.voters()
     roles = draft.items("process.roles")
     if not roles:
@@ -129,6 +135,7 @@ def _set_broker_addresses(
 def _set_controller_addresses(
     draft: ConversionDraft, listeners: KafkaListeners, node_id: int, voters: dict[int, Address]
 ) -> None:
+    """Set a controller's internal and Raft listeners, and the addresses of all voters."""
     voters = {voter_id: _dialable_address(address) for voter_id, address in voters.items()}
     own_address, inter_broker = voters[node_id], listeners.inter_broker
     if listeners.controller is not None:
@@ -137,6 +144,8 @@ def _set_controller_addresses(
         bound = Address(
             inter_broker.address.host if inter_broker else own_address.host, own_address.port
         )
+    # A single controller stays on loopback if Kafka used loopback, or needed a security that is not
+    # configured here.
     if len(voters) == 1 and inter_broker is not None:
         hosts = (
             own_address.host,
@@ -194,10 +203,10 @@ def _sole_voter_address(
     Raises ConfigError if the cluster may have other nodes.
     """
     controller, node_id = listeners.controller, draft.number("node.id", 1)
-    used = {listener.address.port for listener in listeners.clients}
+    client_ports = {listener.address.port for listener in listeners.clients}
     ports = range(_USUAL_CONTROLLER_PORT, _PORT_MAX + 1)
-    free = (port for port in ports if used.isdisjoint({port, port + _PORT_SHIFT}))
-    port = controller.address.port if controller else next(free)
+    free_ports = (port for port in ports if client_ports.isdisjoint({port, port + _PORT_SHIFT}))
+    port = controller.address.port if controller else next(free_ports)
     own_address = Address(_LOOPBACK, port)
     factors = [
         draft.number(name, 1) for name in draft.values if name.endswith("replication.factor")
@@ -265,6 +274,7 @@ def _check_settings_of_controllers(draft: ConversionDraft) -> None:
 
 
 def _dialable_address(address: Address) -> Address:
+    """Return the address, with 127.0.0.1 in place of localhost or a wildcard."""
     is_local = address.host == "localhost" or is_wildcard(address.host)
     return Address(_LOOPBACK, address.port) if is_local else address
 

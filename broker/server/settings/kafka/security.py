@@ -2,6 +2,9 @@
 
 If Ottla cannot provide a protection that the Kafka configuration has, the setting is not dropped
 silently. It is recorded as a *problem*, which the user must resolve before a node may start.
+
+`draft` is the conversion in progress. `draft.refuse` records a problem, and `draft.drop` removes a
+setting and records why.
 """
 
 from __future__ import annotations
@@ -44,6 +47,7 @@ _STORE_TYPES: Final = ("JKS", "PKCS12", "PEM")
 _STORE_PASSWORDS: Final = ("ssl.keystore.password", "ssl.truststore.password")
 _JAAS_ENTRY: Final = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'[^']*'|[^;])++""")
 _UNLIMITED: Final = ("", "2147483639", str(2**31 - 1), str(2**63 - 1))
+"""The values of a limit that mean that there is no limit."""
 
 
 def convert_security(draft: ConversionDraft, clients: list[ListenerAddress]) -> None:

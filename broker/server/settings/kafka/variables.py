@@ -99,29 +99,31 @@ def properties_of(
 
 
 def _read_variables(environment: Mapping[str, str], is_bitnami: bool) -> dict[str, str]:
-    given = {
+    """Convert the KAFKA_ variables to properties. An ambiguous variable keeps its own name."""
+    variables = {
         variable: _unescape_value(variable, strip_quotes(value))
         for variable, value in sorted(environment.items())
         if variable.startswith("KAFKA_")
         and not _NON_PROPERTY_VARIABLES.fullmatch(variable)
         and not value.startswith("tcp://")  # KAFKA_PORT of Kubernetes
     }
-    is_mixed = len({variable.startswith("KAFKA_CFG_") for variable in given}) > 1
+    is_mixed = len({variable.startswith("KAFKA_CFG_") for variable in variables}) > 1
     properties: dict[str, str] = {}
-    for variable in sorted(given, key=lambda key: key.startswith("KAFKA_CFG_") != is_bitnami):
+    for variable in sorted(variables, key=lambda key: key.startswith("KAFKA_CFG_") != is_bitnami):
         name = variable.removeprefix("KAFKA_").removeprefix("CFG_").lower()
         name = name.replace("_", ".").replace("...", "-").replace("..", "_")
+        # Both prefixes are in use, and this variable has the prefix of the other kind of image.
         is_foreign = is_mixed and variable.startswith("KAFKA_CFG_") != is_bitnami
         if variable == WHOLE_FILE_VARIABLE:
             is_ambiguous = True
         elif name in properties:
-            is_ambiguous = properties[name] != given[variable]
+            is_ambiguous = properties[name] != variables[variable]
         else:
             is_alias = is_bitnami and name in _BITNAMI_ALIASES
             is_ambiguous = (
                 is_foreign and not is_alias and bool(SAFETY_PROPERTY_PATTERN.search(name))
             )
-        properties[variable.upper() if is_ambiguous else name] = given[variable]
+        properties[variable.upper() if is_ambiguous else name] = variables[variable]
     return properties
 
 
@@ -131,6 +133,7 @@ def _unescape_value(variable: str, text: str) -> str:
 
 
 def _apply_bitnami(properties: dict[str, str], *, has_file: bool) -> None:
+    """Add the defaults of Bitnami's image, and translate the variables that only it has."""
     defaults = {} if has_file else dict(SINGLE_BROKER_DEFAULTS)
     protocols = (
         properties.get("listeners", "") + properties.get("listener.security.protocol.map", "")
