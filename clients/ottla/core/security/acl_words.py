@@ -47,6 +47,7 @@ _ROLE_OPERATIONS: Final = {
         ResourceType.SUBJECT: (Operation.READ,),
     },
 }
+"""The operations that the words `produce` and `consume` stand for, by type of resource."""
 _PLURALS: Final = {
     ResourceType.TOPIC: "topics",
     ResourceType.GROUP: "groups",
@@ -84,7 +85,7 @@ def parse_resource(text: str) -> Resource:
     Raises a ValueError that lists the possible forms.
     """
     word, _, name = text.partition(":")
-    found = next(
+    kind = next(
         (
             resource_type
             for resource_type in SUPPORTED_OPERATIONS
@@ -92,12 +93,12 @@ def parse_resource(text: str) -> Resource:
         ),
         None,
     )
-    if found is ResourceType.CLUSTER and name in ("", CLUSTER_NAME):
-        return Resource(found, CLUSTER_NAME)
-    if found is None or found is ResourceType.CLUSTER or not name:
-        known = ", ".join(f"{_cli_name(resource_type)}:NAME" for resource_type in _PLURALS)
-        raise ValueError(f"expected {known} or cluster, not '{text}'")
-    return Resource(found, parse_principal(name) if found is ResourceType.USER else name)
+    if kind is ResourceType.CLUSTER and name in ("", CLUSTER_NAME):
+        return Resource(kind, CLUSTER_NAME)
+    if kind is None or kind is ResourceType.CLUSTER or not name:
+        forms = ", ".join(f"{_cli_name(resource_type)}:NAME" for resource_type in _PLURALS)
+        raise ValueError(f"expected {forms} or cluster, not '{text}'")
+    return Resource(kind, parse_principal(name) if kind is ResourceType.USER else name)
 
 
 def operations_on(text: str, resource: ResourceType) -> Sequence[Operation]:
@@ -112,18 +113,18 @@ def operations_on(text: str, resource: ResourceType) -> Sequence[Operation]:
             )
             raise ValueError(f"'{text}' is for {first} and {second}, and for {third}")
         return _ROLE_OPERATIONS[text][resource]
-    possible = {
+    operation_by_word = {
         _cli_name(operation): operation
         for operation in (*SUPPORTED_OPERATIONS[resource], Operation.ALL)
     }
     words = [word.strip().lower().replace("_", "-") for word in text.split(",")]
     for word in words:
-        if word not in possible:
+        if word not in operation_by_word:
             raise ValueError(
                 f"'{word}' is no operation on a {_cli_name(resource).replace('-', ' ')}; choose "
-                f"from {', '.join(possible)}"
+                f"from {', '.join(operation_by_word)}"
             )
-    return [possible[word] for word in dict.fromkeys(words)]
+    return [operation_by_word[word] for word in dict.fromkeys(words)]
 
 
 def entries(

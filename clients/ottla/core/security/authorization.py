@@ -165,6 +165,7 @@ class AccessRules:
         _adjust_count(self._patterns, (acl.resource, (acl.pattern, acl.name)), change)
         if acl.pattern is PatternType.PREFIXED:
             _adjust_count(self._name_lengths[acl.resource], len(acl.name), change)
+        # A tuple is a range of IP addresses. Any other host is text.
         if isinstance(addresses, tuple):
             _adjust_count(self._range_lengths, addresses[:2], change)
 
@@ -202,11 +203,11 @@ class AccessRules:
         address = _parse_address_range(host)
         if isinstance(address, str):
             return [WILDCARD, address]
-        version, full, bits = address
+        version, bit_count, bits = address
         return [
             WILDCARD,
             *(
-                (version, length, bits >> full - length)
+                (version, length, bits >> bit_count - length)
                 for of_version, length in self._range_lengths
                 if of_version == version
             ),
@@ -228,6 +229,7 @@ class AccessRules:
         return [(PatternType.LITERAL, name), *self.prefixes_of(resource, name), _ANY_NAME]
 
     def prefixes_of(self, resource: ResourceType, name: str) -> Iterator[_Pattern]:
+        """Yield the prefixes of `name` with a length that some entry has, the longest first."""
         for length in sorted(self._name_lengths[resource], reverse=True):
             if length <= len(name):
                 yield PatternType.PREFIXED, name[:length]
@@ -301,8 +303,8 @@ class ClientRules:
                 if pattern == _ANY_NAME:
                     return True
                 kind, name = pattern
-                same = (pattern,) if kind is PatternType.LITERAL else ()
-                if not is_denied((*same, *self._rules.prefixes_of(resource, name))):
+                literal_pattern = (pattern,) if kind is PatternType.LITERAL else ()
+                if not is_denied((*literal_pattern, *self._rules.prefixes_of(resource, name))):
                     return True
         return False
 
@@ -317,28 +319,29 @@ class ClientRules:
 
         `patterns` are tried in order.
         """
-        found = self._entries(permission, resource)
-        if not found:
+        client_entries = self._entries(permission, resource)
+        if not client_entries:
             return None
         for pattern in patterns:
-            for entries in found:
+            for entries in client_entries:
                 for acl in entries.get(pattern, ()):
                     if acl.operation in operations:
                         return acl
         return None
 
     def _entries(self, permission: AclPermission, resource: ResourceType) -> list[_Entries]:
-        found = self._entries_cache.get((permission, resource))
-        if found is None:
-            possible = (
+        """Return the entries for each of this client's principals and address ranges."""
+        client_entries = self._entries_cache.get((permission, resource))
+        if client_entries is None:
+            lookups = (
                 self._rules.entries(permission, resource, principal, hosts)
                 for principal in self._principals
                 for hosts in self._hosts
             )
-            found = self._entries_cache[permission, resource] = [
-                entries for entries in possible if entries
+            client_entries = self._entries_cache[permission, resource] = [
+                entries for entries in lookups if entries
             ]
-        return found
+        return client_entries
 
 
 def host_fault(host: str) -> str | None:
@@ -361,15 +364,15 @@ def _parse_address_range(host: str) -> _AddressRange:
         address = ip_address(text)
     except ValueError:
         return host
-    full: int = address.max_prefixlen
-    length = full
+    bit_count: int = address.max_prefixlen
+    length = bit_count
     if slash:
-        if not re.fullmatch("[0-9]{1,3}", length_text) or int(length_text) > full:
+        if not re.fullmatch("[0-9]{1,3}", length_text) or int(length_text) > bit_count:
             return host
         length = int(length_text)
     if isinstance(address, IPv6Address) and address.ipv4_mapped is not None and length >= 96:
-        address, full, length = address.ipv4_mapped, 32, length - 96
-    return address.version, length, int(address) >> full - length
+        address, bit_count, length = address.ipv4_mapped, 32, length - 96
+    return address.version, length, int(address) >> bit_count - length
 
 
 def _adjust_count(counter: Counter[_Key], key: _Key, change: int) -> None:

@@ -117,6 +117,7 @@ def _client_distribution() -> Distribution | None:
 
 
 def _installer_command(client: Distribution | None) -> list[str]:
+    """Return the pip or uv command that installs packages where the client is installed."""
     if find_spec("pip"):
         words = [sys.executable, "-m", "pip", "install"]
     elif client and (client.read_text("INSTALLER") or "").strip() == "uv":
@@ -134,6 +135,7 @@ def _installer_command(client: Distribution | None) -> list[str]:
 
 
 def _extra_requirements(client: Distribution | None, extra: str) -> Iterator[str]:
+    """Yield the requirements of an extra, including those of the extras that it includes."""
     for line in (client.requires if client else None) or ():
         requirement, _, marker = line.partition(";")
         if extra not in re.findall(r"extra == .([\w-]+)", marker):

@@ -155,6 +155,7 @@ class InstalledFiles:
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: object = None
     ) -> ModuleSpec | None:
+        """Find a module as it was at the start. Raises FilesReplaced if that version is gone."""
         package, *inner = name.split(".")
         if package not in self._index.packages:
             self._check_library(name, path)
@@ -206,6 +207,8 @@ class InstalledFiles:
 
 
 class _Loader(SourceFileLoader):
+    """Loads a module from its file if that is unchanged, and otherwise from the copy."""
+
     def __init__(self, name: str, path: str, files: InstalledFiles) -> None:
         super().__init__(name, path)
         self._files = files
@@ -326,11 +329,11 @@ def _unchanged_library_paths(
     at_start, present = _dist_info_names(entries), _dist_info_names(_list_folder(folder))
     if at_start <= present:
         return None
-    places: set[str] = set()
+    paths: set[str] = set()
     for distribution in at_start & present:
         with suppress(OSError), open(os.path.join(folder, distribution, "RECORD"), "rb") as record:
-            places.update(_library_path(os.fsdecode(line.partition(b",")[0])) for line in record)
-    return frozenset(places)
+            paths.update(_library_path(os.fsdecode(line.partition(b",")[0])) for line in record)
+    return frozenset(paths)
 
 
 def _library_path(file: str) -> str:

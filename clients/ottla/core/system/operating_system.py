@@ -324,8 +324,8 @@ _FILE_FLAGS: Final = struct.Struct("=I4x")
 def forbid_copy_on_write(descriptor: int) -> None:
     """Do what `chattr +C` does on Linux. Raises OSError if the file system cannot."""
     if PLATFORM == "linux":  # elsewhere, the same number may be another request
-        found = _fcntl.ioctl(descriptor, _FS_IOC_GETFLAGS, bytes(_FILE_FLAGS.size))
-        (flags,) = _FILE_FLAGS.unpack(found)
+        packed_flags = _fcntl.ioctl(descriptor, _FS_IOC_GETFLAGS, bytes(_FILE_FLAGS.size))
+        (flags,) = _FILE_FLAGS.unpack(packed_flags)
         _fcntl.ioctl(descriptor, _FS_IOC_SETFLAGS, _FILE_FLAGS.pack(flags | _FS_NOCOW_FL))
 
 
@@ -399,10 +399,12 @@ def write_back(descriptor: int, position: int, size: int) -> OSError | None:
 @functools.cache
 def _sync_file_range() -> Any:
     ctypes = _optional_module("ctypes")
-    found = getattr(ctypes.CDLL(None, use_errno=True), "sync_file_range", None) if ctypes else None
-    if found is not None:
-        found.argtypes = (ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)
-    return found
+    function = (
+        getattr(ctypes.CDLL(None, use_errno=True), "sync_file_range", None) if ctypes else None
+    )
+    if function is not None:
+        function.argtypes = (ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)
+    return function
 
 
 def open_file(path: str, flags: int, permissions: int) -> int:
@@ -542,10 +544,10 @@ def mount_identity(path: str) -> str | None:
     """
     device = os.stat(path).st_dev
     name = f"{_os.major(device)}:{_os.minor(device)}"
-    found = _mount_of(path, name)
-    if found is None:
+    mount = _mount_of(path, name)
+    if mount is None:
         return None
-    mount_id, kind = found
+    mount_id, kind = mount
     try:
         disk = os.path.basename(os.path.realpath(f"/sys/dev/block/{name}"))
         return f"{name}:{kind}:{os.stat(f'/sys/fs/{kind}/{disk}').st_ino}"
@@ -571,18 +573,18 @@ def _mount_of(path: str, device: str) -> tuple[str, str] | None:
     except OSError:
         return None
     real = os.path.realpath(path)
-    best: tuple[int, str, str] | None = None
+    deepest: tuple[int, str, str] | None = None
     for line in lines:
         fields = line.split(" ")
-        point = fields[4].encode("latin-1", "replace").decode("unicode_escape", "replace")
-        if real != point and not real.startswith(point.rstrip("/") + "/"):
+        mount_point = fields[4].encode("latin-1", "replace").decode("unicode_escape", "replace")
+        if real != mount_point and not real.startswith(mount_point.rstrip("/") + "/"):
             continue
         kind = fields[fields.index("-") + 1]
         if fields[2] != device and kind != "btrfs":  # btrfs gives each subvolume its own number
             continue
-        if best is None or len(point) >= best[0]:
-            best = (len(point), fields[0], kind)
-    return None if best is None else (best[1], best[2])
+        if deepest is None or len(mount_point) >= deepest[0]:
+            deepest = (len(mount_point), fields[0], kind)
+    return None if deepest is None else (deepest[1], deepest[2])
 
 
 # Processes
@@ -600,9 +602,9 @@ def raise_descriptor_limit() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return
-    most = _DESCRIPTOR_LIMITS[0] if hard == resource.RLIM_INFINITY else hard
-    for limit in (most, *_DESCRIPTOR_LIMITS):
-        if soft < limit <= most:
+    highest_limit = _DESCRIPTOR_LIMITS[0] if hard == resource.RLIM_INFINITY else hard
+    for limit in (highest_limit, *_DESCRIPTOR_LIMITS):
+        if soft < limit <= highest_limit:
             with contextlib.suppress(OSError, ValueError):
                 resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
                 return
@@ -615,8 +617,8 @@ def process_started(pid: int) -> str | None:
     except OSError:
         if _has_procfs():
             return None
-        shown = _command_output("ps", "-o", "state=,lstart=", "-p", str(pid)) or ""
-        state, _, started = shown.partition(" ")
+        ps_output = _command_output("ps", "-o", "state=,lstart=", "-p", str(pid)) or ""
+        state, _, started = ps_output.partition(" ")
         return None if not state or state.startswith("Z") else started.strip()
     # The command's name is in parentheses and may contain any character, spaces included.
     fields = stat.rpartition(")")[2].split()

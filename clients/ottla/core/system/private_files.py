@@ -42,12 +42,14 @@ def ignore_in_git(folder: Path, *secrets: str) -> None:
     """
     file = folder / IGNORE_FILE
     try:
-        present = file.read_bytes() if file.exists() else b""
-        rules = present.splitlines()
-        wanted = [f"/{pattern}".encode() for pattern in secrets] if any(folder.iterdir()) else []
-        missing = [rule for rule in wanted or [b"*"] if rule not in rules]
+        content = file.read_bytes() if file.exists() else b""
+        rules = content.splitlines()
+        wanted_rules = (
+            [f"/{pattern}".encode() for pattern in secrets] if any(folder.iterdir()) else []
+        )
+        missing = [rule for rule in wanted_rules or [b"*"] if rule not in rules]
         if missing and b"*" not in rules:
-            separator = b"" if present[-1:] in (b"", b"\n") else b"\n"
+            separator = b"" if content[-1:] in (b"", b"\n") else b"\n"
             with open(file, "ab") as opened:
                 opened.write(separator + b"\n".join(missing) + b"\n")
     except OSError as error:
