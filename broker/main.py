@@ -223,6 +223,7 @@ def main(
 
 
 def _is_auto_join_enabled(path: str) -> bool:
+    """Return whether the settings enable auto-join. Settings that cannot be loaded count as no."""
     with contextlib.suppress(ConfigError):
         return load_node_settings(path, dict(os.environ)).settings.addresses.auto_join
     return False
@@ -283,14 +284,15 @@ def _load_nodes(
 
 
 def _check_and_print_settings(nodes: Sequence[LoadedSettings[NodeSettings]]) -> None:
+    """Serve `--check`: print the warnings, the first node's settings, and how the others differ."""
     warnings = [text for node in nodes for text in validate(node.settings, tries_grpc=True)]
     warnings += loopback_name_warnings(nodes[0].settings)
     for warning in dict.fromkeys([*_unknown_variable_warnings(nodes[0]), *warnings]):
         print(f"warning: {without_secrets(warning)}", file=sys.stderr)  # noqa: T201
-    first = nodes[0].describe()
-    print(*first, sep="\n")  # noqa: T201
+    first_node_lines = nodes[0].describe()
+    print(*first_node_lines, sep="\n")  # noqa: T201
     for node in nodes[1:]:
-        differing_lines = (line for line in node.describe() if line not in first)
+        differing_lines = (line for line in node.describe() if line not in first_node_lines)
         print(f"\nbroker {node.settings.node_id} differs in:", *differing_lines, sep="\n")  # noqa: T201
 
 
@@ -429,6 +431,10 @@ def _run(
     beside_node: BesideNode | None,
     test_control: Path | None,
 ) -> None:
+    """Run the node on an event loop until it stops.
+
+    If another process supersedes its registration, a new `Node` replaces it.
+    """
     import greenlet  # noqa: F401  (no request is served without it, and an upgrade may replace it)
     import uvloop
 
@@ -448,7 +454,7 @@ def _run(
     log_handler = logging.getLogger().handlers[0]
     service = ServiceManagerReporter(notify or (lambda _: True), time.monotonic())
     new_node = partial(Node, initialize=initialize, join=join, first_users=first_users)
-    first = new_node(settings)
+    first_node = new_node(settings)
 
     async def serve() -> None:
         stop = asyncio.Event()
@@ -464,7 +470,7 @@ def _run(
         tune_collector()
         reuse_freed_buffers()
         gc.enable()  # the collector is off during the imports
-        node, sighup = first, watch_sighup()
+        node, sighup = first_node, watch_sighup()
         while not stop.is_set():
             try:
                 await run(node, stop, sighup)
@@ -517,6 +523,7 @@ def _run(
 def _on_stop_signal(
     stop: asyncio.Event, settings: NodeSettings, service: ServiceManagerReporter
 ) -> None:
+    """Begin the stop. The first signal also starts a timer that ends a stop that hangs."""
     if not stop.is_set():
         seconds_max = settings.control.shutdown_ms_max / 1000 + STOP_SECONDS_MAX
         service.stop(seconds_max + EXIT_SECONDS_MAX)
@@ -541,6 +548,7 @@ def _call_later_in_thread(seconds: float, action: Callable[[], object]) -> None:
 
 
 def _on_parent_input(loop: asyncio.AbstractEventLoop, stop: asyncio.Event) -> None:
+    """Stop the node if standard input is closed (`--exit-with-parent`)."""
     if not os.read(sys.stdin.fileno(), 4096):
         loop.remove_reader(sys.stdin.fileno())
         stop.set()

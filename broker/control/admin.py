@@ -31,6 +31,7 @@ from ottla.core.identifiers import NIL_UUID, Uuid, random_uuid
 from storage.process.slicing import paced
 
 LOCAL_METADATA_WAIT_MS: Final = 2_000
+"""How long a call waits for this broker's own metadata to show a change."""
 _NOT_FOUND_CODES: Final = (ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
 
@@ -131,6 +132,10 @@ class TopicAdmin:
     async def _delete_topics(
         self, names: Sequence[str | Uuid], timeout_ms: int
     ) -> list[TopicResult]:
+        """Delete the topics that fit into one command.
+
+        A name whose id is outdated is retried by name.
+        """
         topic_ids = self._cache.state.topic_ids
         topics: list[pb.TopicName] = []
         for name in names:
@@ -208,6 +213,7 @@ class TopicAdmin:
             for replicas in paced(new.assignments or ()):
                 message.assignments.add(replicas=replicas)
         outcome = await self._execute(command, timeout_ms, changes=not validate_only)
+        # The command was sent again after a lost response.
         if outcome.repeated:
             for requested, result in zip(messages, outcome.result.topics, strict=True):
                 topic = self._cache.state.topic_named(requested.name)
@@ -218,6 +224,10 @@ class TopicAdmin:
     async def _execute(
         self, command: pb.Command, timeout_ms: int, *, changes: bool
     ) -> CommandOutcome:
+        """Send a command.
+
+        If it `changes` the metadata, also wait until the brokers have applied it.
+        """
         outcome = await self._commands.execute(command, timeout_ms, wait_for_brokers=changes)
         if changes:
             with contextlib.suppress(ProtocolError):
@@ -249,15 +259,19 @@ def _new_topic_message(topic: NewTopic, topic_id: Uuid) -> pb.NewTopic:
     Raises INVALID_REPLICA_ASSIGNMENT if the assignment leaves out partitions. Raises INVALID_CONFIG
     if a setting has no value, or a value that is too long.
     """
-    missing = [name for name, value in topic.configs.items() if value is None]
-    if missing:
+    null_keys = [name for name, value in topic.configs.items() if value is None]
+    if null_keys:
         raise ProtocolError(
             ErrorCode.INVALID_CONFIG,
-            f"{shown(missing[0])} has no value (null): give it one, or leave the setting out",
+            f"{shown(null_keys[0])} has no value (null): give it one, or leave the setting out",
         )
-    given = {name: value for name, value in paced(topic.configs.items()) if value is not None}
-    check_config_sizes(given)  # first, since a long value takes long to parse
-    configs = canonical_topic_configs(given)
+    requested_configs = {
+        name: value for name, value in paced(topic.configs.items()) if value is not None
+    }
+    check_config_sizes(
+        requested_configs
+    )  # Check the sizes first, because a long value takes long to parse.
+    configs = canonical_topic_configs(requested_configs)
     assignments = topic.assignments or {}
     if sorted(assignments) != list(range(len(assignments))):
         raise ProtocolError(

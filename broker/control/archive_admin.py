@@ -81,6 +81,7 @@ class ArchiveAdmin:
                 await self._execute(pb.Command(restore_topics=message), TIMEOUT_MS)
 
     async def finish_restores(self, topic_ids: Sequence[Uuid]) -> None:
+        """Mark the restores of these topics as finished."""
         for part in split_for_commands(topic_ids):
             message = pb.RestoredTopics(topic_ids=part)
             await self._execute(pb.Command(finish_restores=message), TIMEOUT_MS)

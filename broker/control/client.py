@@ -106,8 +106,8 @@ class ControllerClient:
 
     `ready` is set when this broker can serve clients. Until then, the broker stays fenced.
     `log_positions` returns where logs end, if the controller asks. `replica_states` returns the
-    replicas that do not work, and `replicas_changed` is set when they change. `channels` replaces
-    gRPC in tests.
+    replicas that do not work, and `replicas_changed` is set when they change. `set_aside` reports
+    the log folders that this broker has renamed out of use. `channels` replaces gRPC in tests.
     """
 
     def __init__(
@@ -142,6 +142,7 @@ class ControllerClient:
         """Why the controller refuses the registration."""
         self._session: ControlSession | None = None
         self._time_receiver = TimeReceiver(identity.broker_id, clock)
+        # Tracks how late the controller's responses usually are, across sessions.
         self._usual_delay = PeerDelayEstimator()
         self._locator = ControllerLocator(
             identity.cluster_id,
@@ -189,6 +190,7 @@ class ControllerClient:
         The controller does not move the leadership of this broker's partitions back to those
         brokers.
         """
+        # Tracks the controller's promise that no other process has replaced this broker.
         self.confirmation: ConfirmationListener | None = None
         self._disk_report_requested = asyncio.Event()
         cache.subscribe(self._on_delta)
@@ -233,6 +235,10 @@ class ControllerClient:
             await self._locator.close()
 
     async def _connect(self, waits_for_id: bool) -> None:
+        """Find the controller, register if necessary, and run a session.
+
+        Repeat when the session ends.
+        """
         duplicate_since_ms: int | None = None
         while True:
             controller = await self._locator.find(self._cache.controller_epoch)
@@ -309,6 +315,7 @@ class ControllerClient:
         self.registered.set()
 
     async def _run_session(self, controller: KnownController) -> ProtocolError:
+        """Run one session, and return the error that has ended it."""
         logger.info("session with controller %d at %s", controller.node_id, controller.address)
         self._session = ControlSession(
             controller,
@@ -332,6 +339,10 @@ class ControllerClient:
             self._session = None
 
     def _is_ready(self) -> bool:
+        """Return whether heartbeats report this broker as ready.
+
+        A fenced broker must first report its set-aside folders.
+        """
         can_serve = self._ready is None or self._ready.is_set()
         return can_serve and (self.unfenced.is_set() or self._unreported_folders() is None)
 
@@ -355,6 +366,7 @@ class ControllerClient:
                 session.report(await self.measure_disks())
 
     async def _announce_ready(self) -> None:
+        """Send a heartbeat as soon as the broker can serve clients."""
         if self._ready is not None:
             await self._ready.wait()
             self.beat()
@@ -365,6 +377,7 @@ class ControllerClient:
             self._session.beat()
 
     def _on_delta(self, delta: MetadataDelta) -> None:
+        """Update `unfenced` when this broker's registration changes in the metadata."""
         if self._identity.broker_id not in delta.brokers:
             return
         registration = self._cache.state.brokers.get(self._identity.broker_id)

@@ -69,6 +69,7 @@ class CommandOutcome:
 
     @property
     def offset(self) -> int:
+        """The metadata offset that a broker must reach to see the command's effect."""
         return self.response.offset
 
     @property
@@ -98,6 +99,10 @@ class CommandSender:
         self._has_controller = asyncio.Event()
 
     def set_controller(self, controller: KnownController | None) -> None:
+        """Set the active controller, or None.
+
+        Commands in flight to the former one are then retried.
+        """
         if self._controller is not None and self._controller is not controller:
             self._controller.lost.set()
         self._controller = controller

@@ -101,7 +101,9 @@ class ConfigAdmin:
 
     def _config_change_to_proto(self, resource_type: str, change: ConfigChange) -> pb.ConfigChange:
         value = change.value or ""
-        check_config_sizes({change.key: value})  # first, since a long value takes long to parse
+        # Check the size first, because a long value takes long to parse.
+        check_config_sizes({change.key: value})
+        # Count this work, so that a long request yields to the event loop.
         pause(1 + len(value) // 256)
         spec = _CONFIG_SPECS_BY_RESOURCE_TYPE.get(resource_type, {}).get(change.key)
         if spec is not None and change.operation is ConfigOperation.SET:

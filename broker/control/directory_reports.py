@@ -75,19 +75,26 @@ class DirectoryReports:
         before. Returns None if the partition is unknown or has never changed, or if the metadata
         does not record directories yet.
         """
-        info, broker_id = self._cache.state.partition(topic_id, partition), self._broker_id
-        if info is None or not info.partition_epoch or not self._is_enabled:
+        partition_metadata, broker_id = (
+            self._cache.state.partition(topic_id, partition),
+            self._broker_id,
+        )
+        if (
+            partition_metadata is None
+            or not partition_metadata.partition_epoch
+            or not self._is_enabled
+        ):
             return None
         stored = self._stored_directory(topic_id, partition)
         if stored is not None and not stored.is_planned:
             return NewCopy(None, is_first=False)
         has_had_log = broker_id in (
-            *info.isr,
-            *info.elr,
-            *info.last_known_elr,
-            *info.replicas_missing_directory,
+            *partition_metadata.isr,
+            *partition_metadata.elr,
+            *partition_metadata.last_known_elr,
+            *partition_metadata.replicas_missing_directory,
         )
-        is_first = broker_id in info.adding_replicas and not has_had_log
+        is_first = broker_id in partition_metadata.adding_replicas and not has_had_log
         return NewCopy(None if stored is None else stored.directory_id, is_first)
 
     def may_swap(self, topic_id: Uuid, partition: int) -> bool:
@@ -99,6 +106,7 @@ class DirectoryReports:
         )
 
     def on_change(self) -> None:
+        """Compare the logs with the metadata again soon."""
         self._changed.set()
 
     # ---- reports
@@ -139,9 +147,14 @@ class DirectoryReports:
         self._in_flight.clear()
 
     def _unreported_change(self, log: Log) -> pb.DirectoryChange | None:
+        """Return the report for a log whose directory differs from the metadata, or None."""
         key, broker_id = (log.topic_id, log.partition), self._broker_id
-        info = self._cache.state.partition(*key)
-        if info is None or broker_id not in info.replicas or self._logs.get_log(*key) is not log:
+        partition_metadata = self._cache.state.partition(*key)
+        if (
+            partition_metadata is None
+            or broker_id not in partition_metadata.replicas
+            or self._logs.get_log(*key) is not log
+        ):
             return None
         directory_id = NIL_UUID if key in self._logs.moving.copies else log.directory.directory_id
         stored = self._stored_directory(*key)

@@ -74,6 +74,7 @@ class IsrChangeBatcher:
     async def _send_batch(
         self, batch: list[tuple[IsrProposal, asyncio.Future[PartitionMetadata]]]
     ) -> None:
+        """Send one batch, and complete each change's future with its partition or its error."""
         request = pb.AlterPartitions(
             partitions=[
                 pb.AlterPartition(

@@ -110,6 +110,7 @@ class ControllerLocator:
         self._settings = settings
         self._open_channel = open_channel
         self._rng = rng
+        # The time at which each channel was opened, and the channel, by address.
         self._channels: dict[str, tuple[float, grpc.aio.Channel]] = {}
         self._retired = channels.RetiredChannels()
         self._reported_addresses: tuple[str, ...] = ()
@@ -175,8 +176,8 @@ class ControllerLocator:
         self._searching_since, self._outdated_controller = asyncio.get_running_loop().time(), None
         is_restart = not self._has_reached_own_cluster and controller_epoch_min > 0
         try:
-            found = await self._find(controller_epoch_min)
-            return await self._find_highest_epoch(found) if is_restart else found
+            controller = await self._find(controller_epoch_min)
+            return await self._find_highest_epoch(controller) if is_restart else controller
         finally:
             self._searching_since = None
 
@@ -225,10 +226,12 @@ class ControllerLocator:
         return True
 
     def _addresses(self, but: str | None) -> list[str]:
-        known = dict.fromkeys((*self._settings.controllers, *self._reported_addresses))
-        return [address for address in known if address != but]
+        """Return the addresses of all known controllers except `but`."""
+        addresses = dict.fromkeys((*self._settings.controllers, *self._reported_addresses))
+        return [address for address in addresses if address != but]
 
     async def _find(self, controller_epoch_min: int, but: str | None = None) -> KnownController:
+        """Ask all controllers except `but`, until one is active with at least this epoch."""
         addresses = self._addresses(but)
         queries: dict[str, asyncio.Task[KnownController | None]] = {}
         try:
@@ -243,8 +246,8 @@ class ControllerLocator:
                 for address, task in [*queries.items()]:
                     if task.done():
                         del queries[address]
-                        if (found := task.result()) is not None:
-                            return found
+                        if (controller := task.result()) is not None:
+                            return controller
         finally:
             for task in queries.values():
                 task.cancel()
@@ -256,8 +259,8 @@ class ControllerLocator:
         return self._rng.uniform(settings.retry_ms_min, settings.retry_ms_max) / 1000
 
     async def close(self) -> None:
-        known, self._channels = self._channels, {}
-        for _, channel in known.values():
+        open_channels, self._channels = self._channels, {}
+        for _, channel in open_channels.values():
             await channel.close()
         await self._retired.close()
 

@@ -61,6 +61,7 @@ class LogEndReports:
         self._cache = cache
         self._positions = positions
         self._send = send
+        # The partitions whose report is not in the metadata yet.
         self._pending: set[PartitionId] = set()
         self._leaderless: set[PartitionId] = set()
         """The partitions with a replica on this broker that wait, or waited, for log ends."""
@@ -73,6 +74,10 @@ class LogEndReports:
         cache.subscribe(self._on_delta)
 
     def _on_delta(self, delta: MetadataDelta) -> Steps[None]:
+        """Note the partitions that wait for this broker's report.
+
+        The generator yields between parts.
+        """
         is_first_delta_with_new_directory, self._has_new_directory = self._has_new_directory, False
         may_be_missing = (
             is_first_delta_with_new_directory
@@ -163,6 +168,7 @@ class LogEndReports:
                 self._wake.set()
 
     async def _report(self) -> None:
+        """Send the log ends of the pending partitions, as far as they can be reported yet."""
         state = self._cache.state
         for key in tuple(self._pending):
             partition = state.partition(*key)

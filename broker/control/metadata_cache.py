@@ -152,6 +152,7 @@ class MetadataCache:
         self._unfinished_listeners: deque[Steps[None]] = deque()
         """The listeners that have yet to finish the latest change."""
         self._previous_offset = 0
+        # A heap of (awaited offset, sequence number, future).
         self._waiters: list[tuple[int, int, asyncio.Future[None]]] = []
         self._waiter_sequence = itertools.count()
 
@@ -231,12 +232,16 @@ class MetadataCache:
     def _advance_offset_and_notify(
         self, offset: int, controller_epoch: int, delta: MetadataDelta
     ) -> Steps[None]:
+        """Set the new offset, run all listeners to their end, and then wake the callers of
+        `wait_offset`.
+        """
         self._previous_offset, self.offset = self.offset, offset
         self.controller_epoch = controller_epoch
         if delta.purged:
             delta.purged = {i: n for i, n in delta.purged.items() if i not in self.state.topics}
         for listener in tuple(self._listeners):
             steps = listener(delta)
+            # Run the first step. A generator yields None, so None means that it has more steps.
             if steps is not None and next(steps, "done") is None:
                 self._unfinished_listeners.append(steps)
         while self._unfinished_listeners:
@@ -410,6 +415,7 @@ class MetadataCatchUp:
             "time, and changed nothing: try again, or run 'ottla doctor'"
         )
         async with time_limit(timeout_ms, too_slow), self._lock:
+            # A command that was sent after this call began has already completed.
             if self._completed_number > sent_before:
                 return
             self._sent_count += 1

@@ -70,6 +70,7 @@ class MissingMounts:
         return map(self._problem, self._missing)
 
     def _problem(self, mount: DirectoryMount) -> Problem:
+        """Describe a missing disk, with the steps to mount it or to do without it."""
         broker_id, path = self._broker_id, mount.path
         steps = mount_steps(broker_id, mount.mount_point)
         effect, change = "is offline", f"replace {path} with another folder in log.dirs"

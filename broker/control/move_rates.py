@@ -59,13 +59,13 @@ class MoveRates:
         return _lowest_rate({*self._receiving.values()}, own_rate, healing_rate)
 
     def _on_delta(self, delta: MetadataDelta) -> Steps[None]:
-        before = self._distinct_rates()
+        rates_before = self._distinct_rates()
         if delta.deleted:
             for rates in (self._sending, self._receiving):
                 for key in [key for key in rates if key[0] in delta.deleted]:
                     del rates[key]
         yield from steps_for_each(delta.partitions, self._note, PARTITIONS_PER_RECORD)
-        if self._distinct_rates() != before:
+        if self._distinct_rates() != rates_before:
             self._on_change()
 
     def _distinct_rates(self) -> tuple[set[int | None], set[int | None]]:

@@ -59,4 +59,5 @@ def range_start_after_restore(next_producer_id: int) -> int:
 
 
 def _random_step_max(start: int) -> int:
+    """Return the exclusive upper bound of one draw's step, for a counter at `start`."""
     return max((_RANDOM_RANGE_ID_MAX - start) // _FREE_IDS_TO_STEP_RATIO, _RANDOM_STEP_LIMIT_MIN)

@@ -29,7 +29,7 @@ METADATA_WAIT_MS_MAX: Final = 2_000
 
 PartitionId: TypeAlias = tuple[Uuid, int]
 ReplicaStates = Callable[[], Mapping[PartitionId, ReplicaState]]
-"""Returns the state of each replica of this broker that is not ABLE."""
+"""Returns the state of each replica of this broker that does not work (is not ABLE)."""
 SendReport = Callable[[pb.ReportReplicas], Awaitable[control_pb2.ExecuteResponse]]
 
 _REPLICA_STATE_TO_PROTO: Final = {
@@ -136,6 +136,7 @@ class ReplicaReports:
         return unreported
 
     def _is_in_metadata(self, partition: PartitionMetadata, state: ReplicaState) -> bool:
+        """Return whether the metadata already shows this state, or needs none for this broker."""
         broker_id = self._broker_id
         if broker_id not in partition.replicas:
             return True

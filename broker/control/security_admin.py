@@ -174,18 +174,18 @@ class UserAdmin:
 
     def _users_with_unapplied_changes(self, alteration: pb.AlterScramCredentials) -> set[str]:
         """Return the users for whom the metadata lacks some change of the command."""
-        known = {
+        stored_credentials = {
             (user, int(mechanism)): credential
             for (user, mechanism), credential in self._cache.state.scram_credentials.items()
         }
         return {
             deletion.user
             for deletion in alteration.deletions
-            if (deletion.user, deletion.mechanism) in known
+            if (deletion.user, deletion.mechanism) in stored_credentials
         } | {
             upsertion.user
             for upsertion in paced(alteration.upsertions)
-            if known.get((upsertion.user, upsertion.mechanism))
+            if stored_credentials.get((upsertion.user, upsertion.mechanism))
             != scram_credential_from_message(upsertion)
         }
 

@@ -148,6 +148,7 @@ class ControlSession:
         self._has_successor = has_successor
         self._on_response = on_response
         self._confirmation = confirmation
+        # The latest handover offset from the controller, which each heartbeat repeats.
         self._handover_offset = 0
         self._is_replaced = False
         self._disks: pb.DiskReport | None = None
@@ -160,6 +161,7 @@ class ControlSession:
         self._heartbeat_due.set()
 
     def report(self, disks: pb.DiskReport) -> None:
+        """Send the disk measurements with a heartbeat, at once."""
         self._disks = disks
         self.beat()
 
@@ -182,7 +184,7 @@ class ControlSession:
     async def _send_heartbeats(self, call: SessionCall) -> None:
         """Send heartbeats until the stream ends. `_receive_responses` returns why it ended."""
         software: pb.Software | None = THIS_RELEASE.message()
-        seen: pb.MetadataPosition | None = pb.MetadataPosition(
+        metadata_position: pb.MetadataPosition | None = pb.MetadataPosition(
             controller_epoch=self._cache.state.controller_epoch, offset=self._cache.offset
         )
         with contextlib.suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
@@ -201,14 +203,14 @@ class ControlSession:
                         is_full=self._is_full(),
                         unreachable_broker_ids=sorted(self._unreachable_brokers()),
                         software=software,
-                        seen=seen,
+                        seen=metadata_position,
                         disks=disks,
                         number=self._confirmation.on_heartbeat() if self._confirmation else 0,
                         handover_offset=self._handover_offset,
                         padding=padding,
                     )
                 )
-                software = seen = None
+                software = metadata_position = None
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(self._heartbeat_ms / 1000):
                         await self._heartbeat_due.wait()
@@ -225,6 +227,7 @@ class ControlSession:
     async def _receive_responses(
         self, call: SessionCall, group: asyncio.TaskGroup
     ) -> ProtocolError:
+        """Apply the controller's responses until the session ends. Return the reason."""
         receiver = MetadataReceiver(self._cache)
         expects_large_message = False
         while True:
@@ -252,6 +255,7 @@ class ControlSession:
             if not isinstance(message, pb.SessionResponse):
                 return _session_lost_error("the controller closed the stream")
             self._delay.note(_now_ms() - began_ms - self._heartbeat_ms, _now_ms())
+            # A message that has no records and promises more announces a large one.
             expects_large_message = message.more and not message.records
             if message.error_code:
                 return ProtocolError(ErrorCode(message.error_code), message.message)

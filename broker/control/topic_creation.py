@@ -176,6 +176,7 @@ def not_created_text(topic: str, cause: object) -> str:
 
 
 def reserved_error() -> ProtocolError:
+    """Return the error for a name that is reserved for a restore from a backup."""
     return ProtocolError(
         ErrorCode.LEADER_NOT_AVAILABLE,
         "it is not created automatically while the archive may have a backup of it",

@@ -90,6 +90,10 @@ class _Launcher:
         self._selector.register(self._requests, selectors.EVENT_READ)
 
     def run(self) -> list[str]:
+        """Serve requests and report exits.
+
+        Returns only in a forked node, with that node's arguments.
+        """
         self._requests.send(READY)
         while self._report_sockets or self._requests in self._selector.get_map():
             key, _ = self._selector.select()[0]
@@ -157,6 +161,7 @@ class _Launcher:
             os.kill(pid, signal.SIGKILL)
 
     def _report_ended(self) -> None:
+        """Reap the nodes that have exited, and send their exit codes."""
         with contextlib.suppress(ChildProcessError):
             while True:
                 pid, status = os.waitpid(-1, os.WNOHANG)
@@ -173,6 +178,7 @@ class _Launcher:
 
 
 def _become_node(name: str, folder: str, standard_input: int, output: int) -> None:
+    """Give the forked process its standard streams, its own session, its folder and its name."""
     os.dup2(standard_input, 0)
     os.dup2(output, 1)
     os.dup2(output, 2)

@@ -98,6 +98,7 @@ class LoadWatch:
             self.end_period()
 
     def end_period(self) -> None:
+        """Store the CPU counters and the busiest clients of the period that ends."""
         self._readings.append(self._read())
         self._clients.append(self._times.busiest(_CLIENTS_PER_PERIOD_MAX))
         self._times.clear()

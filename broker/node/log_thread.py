@@ -56,6 +56,10 @@ class _QueueHandler(logging.Handler):
             self.events.put(record)
 
     def write(self) -> None:
+        """Pass the queued events to the real handlers, until None arrives.
+
+        This runs in the writer thread.
+        """
         reported = 0
         while (record := self.events.get()) is not None:
             for handler in self._handlers:

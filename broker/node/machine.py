@@ -65,6 +65,7 @@ def derive_broker_settings(
 def _settings_of_broker(
     node: LoadedSettings[NodeSettings], number: int
 ) -> LoadedSettings[NodeSettings]:
+    """Return the settings of the broker at position `number`, where the first broker is 0."""
     base_values = values(node.settings)
     node_id = node.settings.node_id + NODE_ID_SPACING * number
     overrides: dict[str, Any] = {}
@@ -111,6 +112,7 @@ def _add_to_port(address: str, number: int) -> str:
 
 
 def _check_ports(brokers: Sequence[NodeSettings]) -> None:
+    """Raise ConfigError if two listeners would bind the same port."""
     bound = [
         (broker.node_id, *binding) for broker in brokers for binding in bound_addresses(broker)
     ]
@@ -145,6 +147,7 @@ def check_no_broker_is_left_out(brokers: Sequence[NodeSettings]) -> None:
 
 
 def _folders_with_replicas(log_dirs: Sequence[str]) -> Iterator[tuple[int, str]]:
+    """Yield (broker id, path) for each further broker's folder that contains a partition."""
     for directory in log_dirs:
         with contextlib.suppress(OSError):  # the broker reports a directory that it cannot read
             for matched in filter(

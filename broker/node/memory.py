@@ -78,6 +78,7 @@ class MemoryWatch:
         self._budget = budget
         self._clock = clock
         self.clients: ClientServer | None = None
+        # The cgroup that limits the node's memory, and its limit in bytes.
         self._container: tuple[memory_use.Cgroup, int] | None = None
         self._children: list[int] = []
         self._limit_bytes = UNLIMITED
@@ -118,6 +119,7 @@ class MemoryWatch:
             await self._refresh_limit_and_children()
         self._measure()
         reserve_bytes = min(self._limit_bytes // 6, RESERVE_BYTES_MAX)
+        # A shortage ends only at a quarter above the reserve.
         enough_bytes = reserve_bytes * 5 // 4 if budget.is_short else reserve_bytes
         if budget.free_bytes < enough_bytes and now_ms >= self._free_caches_ms:
             self._free_caches_ms = now_ms + FREE_CACHES_INTERVAL_MS
@@ -173,16 +175,21 @@ class MemoryWatch:
             memory_use.prefer_to_kill(pid)
 
     def _measure(self) -> None:
+        # Each entry is (limit in bytes, used bytes, whether it is the container's limit).
+        """Update the budget's used and free bytes, by the limit that leaves less memory free."""
         limits = []
         if self._container is not None:
             limits.append((self._container[1], self._container[0].used_bytes(), True))
         if self._settings.limit_bytes or not limits:
             own_bytes = sum(map(memory_use.process_bytes, (os.getpid(), *self._children)))
             limits.append((self._settings.limit_bytes or UNLIMITED, own_bytes, False))
-        self._limit_bytes, used, self._is_container_limit = min(
+        self._limit_bytes, used_bytes, self._is_container_limit = min(
             limits, key=lambda limit: limit[0] - limit[1]
         )
-        self._budget.used_bytes, self._budget.free_bytes = used, self._limit_bytes - used
+        self._budget.used_bytes, self._budget.free_bytes = (
+            used_bytes,
+            self._limit_bytes - used_bytes,
+        )
         if self.clients is not None:
             self.clients.fit_to_memory()
 
@@ -190,6 +197,7 @@ class MemoryWatch:
         return await asyncio.get_running_loop().run_in_executor(self._thread, function)
 
     def _collect_garbage(self, pause_ms_min: int) -> None:
+        """Run a full collection, unless the last one began less than `pause_ms_min` ago."""
         if (now_ms := self._clock.now_ms()) - self._last_gc_start_ms >= pause_ms_min:
             gc.collect()
             self._last_gc_start_ms, self._last_gc_duration_ms = (
@@ -203,6 +211,7 @@ class MemoryWatch:
         self._measure()
 
     async def _reclaim(self, wanted_bytes: int) -> None:
+        """Free memory by force: kill a large child process, or close client connections."""
         if self._kill_largest_child_above(self._budget.limit_bytes // 4):
             return
         shed_bytes = 0 if self.clients is None else await self.clients.shed(wanted_bytes)

@@ -118,16 +118,20 @@ class Node:
             await asyncio.sleep(1.0 if service.is_ready else 0.1)
 
     async def _serve(self, group: asyncio.TaskGroup, stop: asyncio.Event) -> None:
+        """Start the components, and serve until `stop` is set.
+
+        The exit stack stops them in reverse.
+        """
         parts, settings = self._parts, self._parts.settings
         # Check first, so that a refused start leaves the partitions' logs untouched.
         if self._controller is not None:
             self._controller.check_folder()
-        internal = GrpcServer(
+        internal_server = GrpcServer(
             message_bytes_max=INTERNAL_MESSAGE_BYTES_MAX,
             node_name_required=settings.node_tls.node_name_required,
             admits=parts.admits_call,
         )
-        async with contextlib.AsyncExitStack() as undo:
+        async with contextlib.AsyncExitStack() as cleanup:
             budget.log_directories = max(len(settings.identity.log_dirs), 1)
             await parts.memory.check()
             parts.start(group, parts.memory.run())
@@ -148,18 +152,20 @@ class Node:
             await self._serve_http(group)
             logs = broker = None
             if self._broker is not None:
-                logs = await undo.enter_async_context(self._broker.logs())
+                logs = await cleanup.enter_async_context(self._broker.logs())
             if self._controller is not None:
                 has_data = self._broker is not None and self._broker.has_data
-                await undo.enter_async_context(
-                    self._controller.serve(group, internal, tls, has_broker_data=has_data)
+                await cleanup.enter_async_context(
+                    self._controller.serve(group, internal_server, tls, has_broker_data=has_data)
                 )
             if self._broker is not None and logs is not None:
-                broker = self._broker.open_broker(logs, internal, tls, undo)
-            await self._listen_internally(internal, tls.current())
-            undo.push_async_callback(internal.stop, _SERVER_GRACE_SECONDS)
-            parts.start(group, tls.run(lambda renewed: internal.renew_tls(renewed.listening)))
-            undo.callback(parts.cancel_tasks)
+                broker = self._broker.open_broker(logs, internal_server, tls, cleanup)
+            await self._listen_internally(internal_server, tls.current())
+            cleanup.push_async_callback(internal_server.stop, _SERVER_GRACE_SECONDS)
+            parts.start(
+                group, tls.run(lambda renewed: internal_server.renew_tls(renewed.listening))
+            )
+            cleanup.callback(parts.cancel_tasks)
             if self._broker is not None and broker is not None and logs is not None:
                 await self._broker.serve_clients(group, broker, logs, stop)
             else:
@@ -200,8 +206,8 @@ class Node:
 
 
 def _first_config_error(errors: BaseExceptionGroup[ConfigError]) -> ConfigError:
-    found: BaseException = errors
-    while isinstance(found, BaseExceptionGroup):
-        found = found.exceptions[0]
-    assert isinstance(found, ConfigError)
-    return found
+    error: BaseException = errors
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    assert isinstance(error, ConfigError)
+    return error

@@ -94,6 +94,10 @@ class OkToStop:
         return json_response(200, {"status": "ok to stop", **facts})
 
     async def _local_partition_states(self, state: ClusterState) -> list[PartitionState]:
+        """Return the partitions with a replica on this broker.
+
+        The loop yields to other tasks now and then.
+        """
         partitions, count = [], 0
         for topic in [*state.topics.values()]:
             needed = state.min_insync_replicas(topic.name)

@@ -33,8 +33,8 @@ def seems_to_want_json(path: str) -> bool:
         text = read_text_file(path) if path else ""
 
     def value(name: str) -> str:
-        found = re.search(rf"""(?m)^[ \t]*"?{re.escape(name)}"?[ \t]*=([^#\n]*)""", text)
-        return os.environ.get(environment_name(name), found[1] if found else "").strip("\"' \t\r")
+        match = re.search(rf"""(?m)^[ \t]*"?{re.escape(name)}"?[ \t]*=([^#\n]*)""", text)
+        return os.environ.get(environment_name(name), match[1] if match else "").strip("\"' \t\r")
 
     return value("log.format") == "json" and not value("log.file")
 

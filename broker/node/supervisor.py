@@ -61,6 +61,7 @@ class AllBrokersStopped:
     """All brokers have ended."""
 
     failure: str | None
+    """The error message, or None if all brokers stopped cleanly."""
 
 
 class Supervisor:
@@ -93,25 +94,27 @@ class Supervisor:
         """
         signal.signal(signal.SIGCHLD, lambda *_: None)  # macOS discards it without a handler
         signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
-        received = signal.SIGALRM
+        # SIGALRM means that brokers are due to start, so the first pass pretends to have it.
+        received_signal = signal.SIGALRM
         while True:
-            if received == signal.SIGALRM and (forked := self._start_pending()) is not None:
+            if received_signal == signal.SIGALRM and (forked := self._start_pending()) is not None:
                 return forked
-            if received in (signal.SIGTERM, signal.SIGINT):
+            if received_signal in (signal.SIGTERM, signal.SIGINT):
                 logger.info("stopping all brokers")
                 self._is_stopping = True
                 self._send(STOPPING)
             self._reap()
             self._relay_reports()
-            if received == signal.SIGHUP and not self._is_stopping:
+            if received_signal == signal.SIGHUP and not self._is_stopping:
                 self._reload()
             if self._is_stopping:
                 if not self._running:
                     return AllBrokersStopped(self._failure)
                 self._stop_next()
-            received = signal.Signals(signal.sigwait(_SIGNALS))
+            received_signal = signal.Signals(signal.sigwait(_SIGNALS))
 
     def _reload(self) -> None:
+        """Pass SIGHUP on to all brokers, and report the reload to systemd."""
         self._has_reloaded = True
         if self._has_started and self._running:
             self._send(reloading_message())
@@ -120,6 +123,7 @@ class Supervisor:
             os.kill(pid, signal.SIGHUP)
 
     def _send(self, lines: str) -> None:
+        """Send status lines to systemd, with a few attempts."""
         for _ in range(_SEND_ATTEMPTS):
             if self._notify is None or self._notify(lines):
                 return
@@ -133,6 +137,9 @@ class Supervisor:
                     self._relay(int(node_id), line)
 
     def _relay(self, node_id: int, line: str) -> None:
+        """Handle one status line of a broker. systemd gets READY only when all brokers
+        are ready.
+        """
         if line == READY and node_id in self._unready:
             self._unready.remove(node_id)
             if not self._unready and not self._is_stopping:
@@ -156,6 +163,10 @@ class Supervisor:
         return True
 
     def _start_pending(self) -> ForkedBroker | None:
+        """Fork the brokers that wait to start.
+
+        Returns a broker in its process, and None in the supervisor.
+        """
         while self._pending_starts and not self._is_stopping:
             broker = self._pending_starts.pop(0)
             if not (pid := os.fork()):
@@ -170,6 +181,10 @@ class Supervisor:
         return None
 
     def _set_up_child(self, broker: ForkedBroker) -> None:
+        """Prepare a forked process.
+
+        Its standard input becomes the pipe that ends with the supervisor.
+        """
         os.dup2(self._pipe[0], 0)
         for descriptor in self._pipe:
             os.close(descriptor)
@@ -194,6 +209,7 @@ class Supervisor:
                     )
 
     def _on_broker_exit(self, node_id: int, started: float, code: int) -> None:
+        """Schedule a restart of the broker, or stop all brokers if it cannot start."""
         cause = f"exit code {code}" if code >= 0 else f"signal {-code}"
         cannot_start = (
             code not in (0, -signal.SIGKILL) and time.monotonic() < started + STARTUP_WINDOW_SECONDS
@@ -210,6 +226,7 @@ class Supervisor:
             self._is_stopping = True
 
     def _stop_next(self) -> None:
+        """Send SIGTERM to the further brokers, or to the first broker once they have ended."""
         others = [pid for pid, (node_id, _) in self._running.items() if node_id != self._first_id]
         for pid in others or self._running:
             if pid not in self._signalled:

@@ -82,7 +82,8 @@ class ServiceManagerReporter:
     def update(self, status: str, now: float, *, serves: bool, waits: bool) -> None:
         """Send the status if it has changed, and READY or a timeout extension if one is due.
 
-        `waits` is true if the node cannot continue without a controller.
+        `serves` is true once the node has finished starting. `waits` is true if the node cannot
+        continue without a controller.
         """
         if not waits:
             self._last_progress_at = now

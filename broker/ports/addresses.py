@@ -97,6 +97,7 @@ def _quoting_hint(text: str) -> str:
 
 
 def _protocol_fault(name: str, protocol: str) -> str:
+    """Explain why the listener `name` has no valid security protocol."""
     if name == "CONTROLLER":
         return (
             "Ottla's controllers have no listener of this kind: remove 'CONTROLLER://…', and set "
@@ -150,9 +151,9 @@ def host_fault(host: str) -> str | None:
 
 def ip_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     """Return the IP address that `host` means, or None for a name other than localhost."""
-    known = {"localhost": "127.0.0.1", "0": "0.0.0.0"}  # the system reads "0" as 0.0.0.0
+    aliases = {"localhost": "127.0.0.1", "0": "0.0.0.0"}  # the system reads "0" as 0.0.0.0
     try:
-        return ipaddress.ip_address(known.get(host, host))
+        return ipaddress.ip_address(aliases.get(host, host))
     except ValueError:
         return None
 

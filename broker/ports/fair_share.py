@@ -33,6 +33,7 @@ class ItemsByOwner(Generic[T]):
         self._owners: dict[T, str] = {}
         self._items: dict[str, dict[T, None]] = {}
         """The items of each owner, the oldest first."""
+        # The owners that have each number of items.
         self._by_count: dict[int, dict[str, None]] = {}
         self._count_max = 0
 
@@ -76,6 +77,7 @@ class ItemsByOwner(Generic[T]):
         return next(iter(self.items_of_largest_owner()))
 
     def _recount(self, owner: str, before: int, after: int) -> None:
+        """Move the owner in `_by_count`, because its number of items has changed by one."""
         if before:
             del self._by_count[before][owner]
             if not self._by_count[before]:
@@ -104,6 +106,7 @@ class FairShareBudget:
         return self._amounts.get(owner, 0)
 
     def allows(self, owner: str, amount: int = 1) -> bool:
+        # The right side is twice what would stay free of the capacity, 1.5 * limit.
         return self.amount_of(owner) + amount <= 3 * self.limit - 2 * (self.total + amount)
 
     def add(self, owner: str, amount: int = 1) -> None:

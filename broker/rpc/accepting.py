@@ -122,12 +122,14 @@ class Acceptor:
                     await asyncio.sleep(0)
 
     def _cancel_oldest_handshake(self) -> None:
+        """Cancel the oldest handshake of the address that has the most unfinished ones."""
         (busiest, _), *_ = Counter(self._pending_handshakes.values()).most_common(1)
         oldest = next(task for task, host in self._pending_handshakes.items() if host == busiest)
         oldest.cancel()
         del self._pending_handshakes[oldest]
 
     async def _connect(self, caller: socket.socket, address: Address) -> None:
+        """Run the TLS handshake, if any, and connect the protocol. A failure is only logged."""
         loop = asyncio.get_running_loop()
         tls = self.tls
         make_protocol = partial(self._make_protocol, address.host)

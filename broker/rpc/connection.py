@@ -217,6 +217,10 @@ class Http2Connection(asyncio.BufferedProtocol):
     # ---- for its streams
 
     def try_write_message(self, stream_id: int, size: int, parts: Sequence[Buffer]) -> bool:
+        """Send a message as one DATA frame, if the limits allow that.
+
+        Return whether it was sent.
+        """
         if not self.is_writable or size > min(self.send_window, self.frame_bytes_max):
             return False
         self.send_window -= size
@@ -348,6 +352,7 @@ class Http2Connection(asyncio.BufferedProtocol):
             self.grant(0, count)
 
     def refuse_stream(self, stream: Http2Stream, error: MessageError) -> None:
+        """End one call because the peer has sent something invalid on it."""
         code = (
             h2.errors.ErrorCodes.FLOW_CONTROL_ERROR
             if isinstance(error, FlowControlError)
@@ -378,16 +383,20 @@ class Http2Connection(asyncio.BufferedProtocol):
             return False
         if (tcp_socket := self._transport.get_extra_info("socket")) is None:
             return False
-        before, self._tcp_arrival_count = (
+        previous_count, self._tcp_arrival_count = (
             self._tcp_arrival_count,
             read_tcp_state(tcp_socket).arrivals,
         )
-        if self._tcp_arrival_count == before or self._silence.heard:
+        if self._tcp_arrival_count == previous_count or self._silence.heard:
             return False
         self._report_transit()
         return True
 
     def _report_transit(self) -> None:
+        """Report progress to the streams, at most once per tick.
+
+        The listening end also sends a receipt.
+        """
         now = asyncio.get_running_loop().time()
         if now < self._next_transit_at:
             return
@@ -479,6 +488,7 @@ class Http2Connection(asyncio.BufferedProtocol):
             stream.end_incoming("the peer has no more to send")
 
     def _settings_changed(self) -> None:
+        """Apply the peer's frame size and initial window, also to the running calls."""
         self._reset_idle_deadline()
         settings = self._h2.remote_settings
         self.frame_bytes_max = settings.max_frame_size
@@ -551,6 +561,7 @@ class Http2Connection(asyncio.BufferedProtocol):
             self._transport.abort()
 
     def _resume(self) -> None:
+        """Mark the connection as writable, and wake the callers of `drained`."""
         self.is_writable = True
         drained, self._drained = self._drained, None
         if drained is not None and not drained.done():

@@ -116,11 +116,13 @@ class FrameReader:
         """
         position = 0
         while (start := position + MESSAGE_FRAME.size) <= end:
-            head, flags, stream_id, packed, size = MESSAGE_FRAME.unpack_from(self.view, position)
+            length_and_type, flags, stream_id, is_compressed, size = MESSAGE_FRAME.unpack_from(
+                self.view, position
+            )
             if (
-                head != (GRPC_MESSAGE_PREFIX.size + size) << 8 | DATA
+                length_and_type != (GRPC_MESSAGE_PREFIX.size + size) << 8 | DATA
                 or flags
-                or packed
+                or is_compressed
                 or start + size > end
             ):
                 break
@@ -239,6 +241,7 @@ class FrameReader:
     def _begin_data(
         self, handler: FrameHandler, stream_id: int, length: int, flags: int, padding_bytes: int = 0
     ) -> None:
+        """Begin a DATA frame. Its `length` includes `padding_bytes`."""
         self.consumed_window_bytes += length
         stream = self.data_stream = handler.streams.get(stream_id)
         self._data_left = length - padding_bytes
@@ -264,6 +267,7 @@ class FrameReader:
             self._end_data(handler)
 
     def _received_into_body(self, handler: FrameHandler, count: int) -> None:
+        """Process `count` bytes that were read directly into a message's own buffer."""
         stream = self.data_stream
         assert stream is not None
         self._data_left -= count
@@ -276,6 +280,6 @@ class FrameReader:
 
     def _end_data(self, handler: FrameHandler) -> None:
         self.data_stream = None
-        ends, self._ending_stream_id = self._ending_stream_id, None
-        if ends is not None:
-            handler.on_last_data(ends)
+        ended_stream_id, self._ending_stream_id = self._ending_stream_id, None
+        if ended_stream_id is not None:
+            handler.on_last_data(ended_stream_id)

@@ -65,6 +65,7 @@ class LinkService:
             former.cancel()
         stream = self._streams[sender_id] = context.open_stream()
         try:
+            # An empty reply tells the caller that its link is accepted.
             await context.write(Reply())
             await self._serve_calls(context)
         finally:
@@ -72,6 +73,7 @@ class LinkService:
                 del self._streams[sender_id]
 
     async def _serve_calls(self, context: CallContext) -> None:
+        """Serve the link's calls concurrently. Each reply carries the number of its call."""
         slots = asyncio.Semaphore(self._calls_max)
         writing = asyncio.Lock()
 
@@ -90,19 +92,22 @@ class LinkService:
         """Read the hello and return the caller's node id, or refuse the link."""
         try:
             async with asyncio.timeout(HELLO_SECONDS_MAX):
-                first = await context.read()
+                message = await context.read()
         except TimeoutError:
-            first = grpc.aio.EOF
+            message = grpc.aio.EOF
         fault: str | None
-        if first is grpc.aio.EOF:
+        if message is grpc.aio.EOF:
             fault = "the caller sent no hello"
-        elif first.hello.cluster_id != self._cluster_id or first.hello.receiver_id != self._node_id:
+        elif (
+            message.hello.cluster_id != self._cluster_id
+            or message.hello.receiver_id != self._node_id
+        ):
             fault = "the call is for another broker or cluster"
         else:
-            fault = context.identity_fault(first.hello.sender_id)
+            fault = context.identity_fault(message.hello.sender_id)
         if fault is not None:
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, fault)
-        return int(first.hello.sender_id)
+        return int(message.hello.sender_id)
 
     async def _reply(self, call: Call) -> Reply:
         try:

@@ -160,6 +160,7 @@ class _Link:
         return reply.payload
 
     async def _run(self, path: str, hello: Hello, tls: ssl.SSLContext | None) -> None:
+        """Connect, send the hello, and pass each reply to its call until the stream ends."""
         try:
             async with (
                 open_call(
@@ -202,6 +203,7 @@ class _Link:
             on_transit()
 
     def _on_end(self, _task: object) -> None:
+        """Fail the waiting calls. A result of None means that the link has ended."""
         for future in self._waiting.values():
             if not future.done():
                 future.set_result(None)

@@ -124,6 +124,7 @@ class GrpcServer:
             connection.close()
 
     def _connection(self, host: str) -> Http2Connection:
+        """Create the connection for a caller from `host`, and enforce CONNECTIONS_MAX."""
         connection = Http2Connection(
             window_bytes=WINDOW_BYTES,
             message_bytes_max=self._message_bytes_max,
@@ -152,6 +153,7 @@ class GrpcServer:
     def _begin_call(
         self, connection: Http2Connection, stream: Http2Stream, headers: Headers
     ) -> None:
+        """Check a new call, and start its handler in a task."""
         fields = dict(headers)
         if self._admits is not None and not self._admits(connection, fields.get("user-agent", "")):
             return
@@ -181,6 +183,7 @@ class GrpcServer:
         return None
 
     async def _serve(self, handler: Handler, context: CallContext, path: str) -> None:
+        """Run the handler, and end the call with the resulting gRPC status."""
         code, details = grpc.StatusCode.CANCELLED, "the server stops"
         try:
             await _handle(handler, context)

@@ -39,7 +39,7 @@ _SLOW_PING_MS_MAX: Final = 4 * PING_TIMEOUT_MS
 
 
 class SilenceWatch:
-    """Calls `ping` after KEEPALIVE_MS of silence, and `give_up` at least PING_MS_MAX later.
+    """Calls `ping` after KEEPALIVE_MS of silence, and `give_up` at least PING_TIMEOUT_MS later.
 
     The connection sets `heard` whenever it receives data. At each tick,
     `is_arriving` returns whether the kernel has received bytes since its last call.

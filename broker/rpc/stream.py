@@ -176,6 +176,7 @@ class Http2Stream:
             self.end("this node cancelled the call")
 
     async def _write_in_parts(self, rest: memoryview) -> None:
+        """Send a message in several DATA frames, and wait whenever a window is used up."""
         connection = self._connection
         while rest:
             if self._end_reason is not None:
@@ -276,6 +277,7 @@ class Http2Stream:
             raise FlowControlError("the peer sent more bytes than its window allows")
 
     def _deliver(self, message: Message) -> None:
+        """Pass a message directly to a waiting `read_each`, or else queue it for `read`."""
         reader = self._waiting_reader
         if self._receive is None or reader is None or reader.done():
             self._unread_bytes += len(message)

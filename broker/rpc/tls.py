@@ -151,6 +151,7 @@ def _load(
     revocations: Revocations | None,
     tries_grpc: bool,
 ) -> tuple[NodeTls, float | None]:
+    """Read and check the files. Return the TLS state, and the Unix time at which it expires."""
     from broker.tls.chains import Authorities
 
     pem = _read_pem_files(settings)
@@ -183,6 +184,7 @@ def _why_unusable(
     authorities: Authorities,
     revocations: Revocations | None,
 ) -> str | None:
+    """Return why nodes cannot use this node's certificate, or None if they can."""
     from broker.rpc.own_certificate import CertificateRequirements, why_unusable
     from broker.tls.chains import certificates_in, to_der
 
@@ -273,6 +275,7 @@ class _QuorumCallerChecks:
         self._ids = functools.lru_cache(maxsize=64)(self._read_ids)
 
     def fault(self, shown: bytes) -> str | None:
+        """Return why the caller is refused, or None."""
         from broker.tls.chains import certificates_in, to_der
 
         authorities = self._tls.current().authorities
@@ -289,6 +292,7 @@ class _QuorumCallerChecks:
         return authorities.chain_fault(to_der(chain)) or self.revocation(shown)
 
     def revocation(self, shown: bytes) -> str | None:
+        """Return a text that names a revoked certificate in the caller's chain, or None."""
         return None if self._revocations is None else self._revocations.fault(self._ids(shown))
 
     def _read_ids(self, shown: bytes) -> tuple[CertificateId, ...]:

@@ -82,7 +82,8 @@ class Reloadable(Generic[T]):
     `faults` returns why peers would refuse the files, such as a missing name. At the node's start,
     such faults are only warnings. At a reload, files with a fault that the current files do not
     have are rejected, unless the current certificate has expired. `beside` is a coroutine function
-    that runs as long as `run` does. `what` names the value in messages.
+    that runs as long as `run` does. `what` names the value in messages. `mark_of` returns the
+    fingerprint of a file.
     """
 
     def __init__(
@@ -168,6 +169,7 @@ class Reloadable(Generic[T]):
         return True
 
     def _is_retry_due(self) -> bool:
+        """Count one check since a refusal, and return whether to read the unchanged files again."""
         if self._checks_since_refusal is None:
             return False
         self._checks_since_refusal += 1

@@ -83,6 +83,7 @@ class Authorities:
             authority for authority in self._all if authority.issuer != authority.subject
         ]
         issuer_names = {authority.issuer for authority in self._intermediates}
+        # The authorities in the file that have issued another authority in the file.
         self._parent_authorities = [
             authority for authority in self._all if authority.subject in issuer_names
         ]

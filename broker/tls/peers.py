@@ -96,6 +96,10 @@ def end_when_revoked(transport: asyncio.BaseTransport, end: Callable[[], None]) 
 
 @dataclass(frozen=True, slots=True)
 class _Chain:
+    """A peer's verified chain: its earliest expiry as Unix time, and the ids of
+    its certificates.
+    """
+
     expires_at: float
     ids: tuple[CertificateId, ...]
 
@@ -115,6 +119,7 @@ class PeerRefused(ssl.SSLError):
 class _PeerCheckingSSLObject(ssl.SSLObject):
     ids: tuple[CertificateId, ...] = ()
     end: weakref.WeakMethod[Callable[[], None]] | None = None
+    """Closes the connection if one of the certificates in `ids` is revoked."""
 
     def do_handshake(self) -> None:
         super().do_handshake()
@@ -179,6 +184,10 @@ class CheckedContext(ssl.SSLContext):
             self.revocations.open.add(tls)
 
     def _verified_chain(self, tls: Any) -> _Chain:
+        """Return the chain that OpenSSL has verified.
+
+        Raises PeerRefused if `chain_fault` rejects it.
+        """
         # `SSLObject.get_verified_chain` exists only from Python 3.13 on, and has no dates.
         chain = tls._sslobj.get_verified_chain()
         encoded = [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in chain]

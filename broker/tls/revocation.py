@@ -43,35 +43,35 @@ class RevocationList:
         list revoked stay revoked. If an issuer's list is missing, they do not. Both cases add a
         warning.
         """
-        revoked, editions, warnings = (
+        revoked, list_versions, warnings = (
             set(self.revoked),
             dict(self.newest_list_versions),
             list(self.warnings),
         )
-        for issuer, edition in previous.newest_list_versions.items():
+        for issuer, version in previous.newest_list_versions.items():
             dropped = {
                 certificate_id
                 for certificate_id in previous.revoked - self.revoked
                 if certificate_id[0] == issuer
             }
-            if issuer not in editions:
+            if issuer not in list_versions:
                 if dropped:
                     warnings.append(
                         f"{self.setting}: the file has lost the list of {issuer!r}, so its revoked "
                         "certificates are not refused; restore the list if you trust that authority"
                     )
-            elif editions[issuer] < edition:
+            elif list_versions[issuer] < version:
                 warnings.append(
                     f"{self.setting}: the list of {issuer!r} is older than the one in use, of "
-                    f"{edition[0]:%Y-%m-%d %H:%M:%S} UTC; revoked certificates stay refused only "
+                    f"{version[0]:%Y-%m-%d %H:%M:%S} UTC; revoked certificates stay refused only "
                     "until the node restarts, so restore the newer list"
                 )
                 revoked |= dropped
-                editions[issuer] = edition
+                list_versions[issuer] = version
         return replace(
             self,
             revoked=frozenset(revoked),
-            newest_list_versions=editions,
+            newest_list_versions=list_versions,
             warnings=tuple(warnings),
         )
 
@@ -101,7 +101,7 @@ def read_revocation_list(setting: str, path: str, authority: str) -> RevocationL
     """
     authorities = certificates_in(read_pem(setting.replace(".crl.", ".ca."), authority))
     revoked: set[CertificateId] = set()
-    editions: dict[str, tuple[datetime, int]] = {}
+    list_versions: dict[str, tuple[datetime, int]] = {}
     warnings = []
     is_any_verified = False
     try:
@@ -121,8 +121,8 @@ def read_revocation_list(setting: str, path: str, authority: str) -> RevocationL
                     f"{where} was due for an update on {crl.next_update_utc:%Y-%m-%d}; it still "
                     "applies, but may lack certificates that were revoked since"
                 )
-            edition = (crl.last_update_utc, _crl_number(crl))
-            editions[issuer] = max(edition, editions.get(issuer, edition))
+            version = (crl.last_update_utc, _crl_number(crl))
+            list_versions[issuer] = max(version, list_versions.get(issuer, version))
             revoked.update((issuer, entry.serial_number) for entry in crl)
     except (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion):
         raise ConfigError(
@@ -134,7 +134,7 @@ def read_revocation_list(setting: str, path: str, authority: str) -> RevocationL
             f"{setting}: no list in {path} is from an authority in {authority}; check that it is "
             "the list of the authority that signs the certificates"
         )
-    return RevocationList(setting, frozenset(revoked), tuple(warnings), editions)
+    return RevocationList(setting, frozenset(revoked), tuple(warnings), list_versions)
 
 
 def _parse_crls(data: bytes) -> Iterator[x509.CertificateRevocationList]:

@@ -152,6 +152,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             self._handshake.set_result(exc or ConnectionResetError())
 
     def _continue_handshake(self, data: memoryview) -> None:
+        """Feed received bytes into the handshake. When it succeeds, connect the protocol."""
         assert self._handshake is not None
         if self._handshake.done():  # it has failed, or was cancelled
             return
@@ -215,6 +216,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
                 self._plain_transport.write(self._outgoing.read())
 
     def _on_close_notify(self) -> None:
+        """Close the connection, because the peer has ended its TLS stream."""
         self._protocol.eof_received()
         self.close()
         self._plain_transport.close()
@@ -232,16 +234,16 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         if self._is_closing or self._plain_transport.is_closing() or not data:
             return
         self._last_write_bytes = 0
-        encrypt, take = self._tls.write, self._outgoing.read
+        encrypt, read_encrypted = self._tls.write, self._outgoing.read
         try:
             if len(data) <= RECORD_BYTES:
                 encrypt(data)
-                self._plain_transport.write(take())
+                self._plain_transport.write(read_encrypted())
                 return
             view, records = memoryview(data), []
             for start in range(0, len(view), RECORD_BYTES):
                 encrypt(view[start : start + RECORD_BYTES])
-                records.append(take())
+                records.append(read_encrypted())
         except ssl.SSLError:
             self.abort()
         else:

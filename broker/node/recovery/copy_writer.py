@@ -118,6 +118,10 @@ class MetadataCopyWriter:
         return damaged
 
     def _find_damage(self, directory: str) -> list[str]:
+        """Return the damaged files.
+
+        The mark is rewritten at once, and the copy by the next write.
+        """
         copy, mark = (os.path.join(directory, name) for name in (COPY_NAME, QUORUM_MARK_NAME))
         damaged = []
         with contextlib.suppress(FileNotFoundError):
@@ -142,6 +146,7 @@ class MetadataCopyWriter:
         return [directory.path for directory in self._directories if not directory.offline]
 
     def _write(self, state: ClusterState, offset: int) -> None:
+        """Write the copy to each online directory, and set the length of the next pause."""
         with self._lock:
             if offset <= self._written_offset:
                 return
@@ -165,6 +170,10 @@ class MetadataCopyWriter:
                 self._written_offset = offset
 
     def _may_replace(self, path: str, state: ClusterState, offset: int) -> bool:
+        """Return whether the directory's copy may be replaced.
+
+        If the previous process's copy has unknown topics, save it first.
+        """
         inherited = self._inherited_copies.get(path)
         if inherited is None:
             return True
@@ -179,6 +188,7 @@ class MetadataCopyWriter:
 
 
 def _has_unknown_topics(inherited: MetadataCopy, state: ClusterState) -> bool:
+    """Return whether the old copy has topics that `state` does not know, or cannot be decoded."""
     try:
         return bool(
             inherited.state().topics.keys() - state.topics.keys() - state.deleted_topics.keys()

@@ -171,6 +171,7 @@ def _check_inputs(
     inventories: Sequence[Inventory],
     voters: Sequence[tuple[str, StoredVoter]],
 ) -> None:
+    """Raise ConfigError if an input belongs to another cluster, or a broker has two inventories."""
     owners = [(f"broker {inventory.node_id}", inventory.cluster_id) for inventory in inventories]
     owners += [(name, voter.state.cluster_id) for name, voter in voters]
     for name, owner in owners:
@@ -234,17 +235,20 @@ def _classify_brokers(
     broker_ids: Collection[int],
     lost: frozenset[int],
 ) -> BrokersByInventory:
-    read = frozenset(
+    """Divide the brokers into those whose logs were read, those that are expected back, and the
+    lost.
+    """
+    inventoried = frozenset(
         inventory.node_id for inventory in inventories if _has_all_directories(inventory, newest)
     )
     expected = {*broker_ids, *newest.brokers}
     for topic in newest.topics.values():
         expected.update(*(partition.replicas for partition in topic.partitions))
-    if not_lost := lost & read:
+    if not_lost := lost & inventoried:
         raise ConfigError(f"--without-broker: broker {min(not_lost)} has its logs; leave it out")
     if unknown := lost - expected:
         raise ConfigError(f"--without-broker: the cluster has no broker {min(unknown)}")
-    return BrokersByInventory(read, frozenset(expected) - read - lost, lost)
+    return BrokersByInventory(inventoried, frozenset(expected) - inventoried - lost, lost)
 
 
 def _has_all_directories(inventory: Inventory, newest: ClusterState) -> bool:
@@ -252,10 +256,10 @@ def _has_all_directories(inventory: Inventory, newest: ClusterState) -> bool:
 
     It does not if a directory is missing or was restored from an older copy (SAFETY.md, rule 21).
     """
-    known = newest.brokers.get(inventory.node_id)
-    return known is None or (
-        set(known.directory_ids) <= set(inventory.directory_ids)
-        and known.marked_epoch <= inventory.broker_epoch
+    registration = newest.brokers.get(inventory.node_id)
+    return registration is None or (
+        set(registration.directory_ids) <= set(inventory.directory_ids)
+        and registration.marked_epoch <= inventory.broker_epoch
     )
 
 
@@ -265,13 +269,16 @@ def _fenced_registrations(
     brokers: BrokersByInventory,
     broker_epoch: int,
 ) -> Iterator[BrokerRegistration]:
+    """Yield a fenced registration with the new epoch for each registered or inventoried broker."""
     registered = dict(newest.brokers)
     for inventory in inventories:
         if (node_id := inventory.node_id) not in brokers.unread:
-            unknown = BrokerRegistration(node_id, 0, NIL_UUID, (), "", 0, None, True, False, ())
-            known = registered.get(node_id, unknown)
+            blank_registration = BrokerRegistration(
+                node_id, 0, NIL_UUID, (), "", 0, None, True, False, ()
+            )
+            registration = registered.get(node_id, blank_registration)
             registered[node_id] = replace(
-                known, directory_ids=inventory.directory_ids, marked_epoch=0
+                registration, directory_ids=inventory.directory_ids, marked_epoch=0
             )
     for broker in registered.values():
         yield replace(
@@ -317,14 +324,21 @@ def _mirror_records(newest: ClusterState, topics: Sequence[RecoveredTopic]) -> I
     """
     yield from (replace(link, is_paused=True) for link in newest.mirror_links.values())
     for topic in topics:
-        known = newest.topics.get(topic.topic_id) or newest.deleted_topics.get(topic.topic_id)
-        if topic.topic_id in newest.mirrored_topics and known and known.name != topic.name:
+        stored_topic = newest.topics.get(topic.topic_id) or newest.deleted_topics.get(
+            topic.topic_id
+        )
+        if (
+            topic.topic_id in newest.mirrored_topics
+            and stored_topic
+            and stored_topic.name != topic.name
+        ):
             yield MirroredTopicRemoved(topic.topic_id)
 
 
 def _producer_id_record(
     states: Sequence[ClusterState], inventories: Sequence[Inventory], index: int
 ) -> ProducerIdsAllocated:
+    """Return the record that sets the producer id counter far above all ids that may be in use."""
     in_logs = (log.producer_id for inventory in inventories for log in inventory.logs)
     highest = max(
         index * PRODUCER_ID_BLOCK,

@@ -64,6 +64,7 @@ def lock_stopped_nodes(nodes: Sequence[NodeFolders]) -> Iterator[None]:
 
 
 def _try_lock(vfs: Vfs, path: str, locks: contextlib.ExitStack) -> bool:
+    """Return False if another process holds the lock. On a read-only file system, only check it."""
     try:
         locks.callback(vfs.lock(path).release)
     except BlockingIOError:
@@ -104,7 +105,9 @@ def read_plan(
     `exported` are the inventories of other machines. Raises ConfigError if there is nothing to
     recover from.
     """
-    inventories = [found for node in nodes if (found := inventory_of(node)) is not None]
+    inventories = [
+        local_inventory for node in nodes if (local_inventory := inventory_of(node)) is not None
+    ]
     local_ids = {inventory.node_id for inventory in inventories}
     inventories += [inventory for inventory in exported if inventory.node_id not in local_ids]
     voters, faults = _read_voters(cluster_id, nodes)
@@ -156,6 +159,7 @@ def _read_voters(
 
 
 def _check_owner(vfs: Vfs, folder: str, cluster_id: str, node_id: int) -> None:
+    """Raise ConfigError if the metadata folder belongs to another node or cluster."""
     try:
         refuse_newer_folder(folder, vfs)
         mark = read_mark(folder, vfs)
@@ -183,7 +187,9 @@ def execute(
             for node, _ in controllers
         }
     )
-    kept = [path for node, folder in controllers if (path := back_up_files(node.vfs, folder))]
+    backup_folders = [
+        path for node, folder in controllers if (path := back_up_files(node.vfs, folder))
+    ]
     for node, folder in controllers:
         node.vfs.mkdirs(folder)
         write_voter(
@@ -193,4 +199,4 @@ def execute(
         for path in node.log_dirs:
             if node.vfs.exists(os.path.join(path, names.META_PROPERTIES)):
                 write_quorum_mark(node.vfs, path, plan.term)
-    return kept
+    return backup_folders

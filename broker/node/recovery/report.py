@@ -146,6 +146,7 @@ def _topic_risks(plan: Plan, topic: RecoveredTopic) -> Iterator[str]:
 
 
 def _format_replicas_on(plan: Plan, broker_id: int) -> str:
+    """Return a text that lists the partitions with a replica on this broker."""
     names: list[str] = []
     for topic in plan.topics:
         indexes = [

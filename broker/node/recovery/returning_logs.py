@@ -52,36 +52,37 @@ def rename_recovered_logs(
 
     A directory whose disk fails goes offline, so that no empty log replaces one of its logs.
     """
-    wanted = {
+    topic_by_partition = {
         (topic.topic_id, partition.index): topic.name
         for topic in state.topics.values()
         for partition in topic.partitions
         if node_id in partition.last_known_elr
     }
-    if not wanted:
+    if not topic_by_partition:
         return
     by_path = {
         os.path.normpath(directory.path): directory
         for directory in directories
         if not directory.offline
     }
+    # The directory that is being accessed, which goes offline after an OSError.
     current_path = ""
     try:
         folders = []
         for current_path in by_path:
             folders += log_folders(vfs, current_path)
-        topics = {*wanted.values(), *(folder.topic for folder in folders)}
+        topics = {*topic_by_partition.values(), *(folder.topic for folder in folders)}
         if not any(folder.is_stray for folder in folders) and not any(
             RECOVERED_INFIX in t for t in topics
         ):
             return
-        found: dict[_Partition, list[LogFolder]] = {}
+        folders_by_partition: dict[_Partition, list[LogFolder]] = {}
         for folder in folders:
             current_path = os.path.dirname(folder.path)
             topic_id = marks.read_partition_metadata(vfs, folder.path)
-            if topic_id is not None and (topic_id, folder.partition) in wanted:
-                found.setdefault((topic_id, folder.partition), []).append(folder)
-        for folder, topic in _plan_renames(vfs, found, wanted):
+            if topic_id is not None and (topic_id, folder.partition) in topic_by_partition:
+                folders_by_partition.setdefault((topic_id, folder.partition), []).append(folder)
+        for folder, topic in _plan_renames(vfs, folders_by_partition, topic_by_partition):
             current_path = os.path.dirname(folder.path)
             _rename(vfs, folder, topic)
     except OSError as error:
@@ -89,21 +90,25 @@ def rename_recovered_logs(
 
 
 def _plan_renames(
-    vfs: Vfs, found: Mapping[_Partition, list[LogFolder]], wanted: Mapping[_Partition, str]
+    vfs: Vfs,
+    folders_by_partition: Mapping[_Partition, list[LogFolder]],
+    topic_by_partition: Mapping[_Partition, str],
 ) -> list[tuple[LogFolder, str]]:
     """Return (folder, new topic name) for each log to rename.
 
     Logs that give up their name come first, because other logs may need that name.
     """
     renames = []
-    for key, folders in found.items():
+    for key, folders in folders_by_partition.items():
         if any(folder.path.endswith(names.KEPT_FOLDER_SUFFIX) for folder in folders):
             continue  # The folder was kept for an undeletion. Storage finds it by its topic id.
-        if not any(folder.topic == wanted[key] and not folder.is_stray for folder in folders):
+        if not any(
+            folder.topic == topic_by_partition[key] and not folder.is_stray for folder in folders
+        ):
             best = max(
                 folders, key=lambda folder: (not folder.is_stray, _bytes_in(vfs, folder.path))
             )
-            renames.append((best, wanted[key]))
+            renames.append((best, topic_by_partition[key]))
     return sorted(renames, key=lambda rename: RECOVERED_INFIX not in rename[1])
 
 
@@ -117,6 +122,7 @@ def _bytes_in(vfs: Vfs, folder: str) -> int:
 
 
 def _rename(vfs: Vfs, folder: LogFolder, topic: str) -> None:
+    """Give the folder the name of this topic's log. A folder that has that name becomes stray."""
     directory = os.path.dirname(folder.path)
     target = os.path.join(directory, names.folder_name(topic, folder.partition))
     if vfs.exists(target):

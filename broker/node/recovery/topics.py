@@ -66,6 +66,7 @@ class RecoveredTopic:
 
     @property
     def is_adopted(self) -> bool:
+        """Whether no metadata has the topic, so that it is rebuilt from its logs."""
         return not self.known
 
     @property
@@ -131,6 +132,10 @@ def recover_topics(
 def _collect_topics(
     states: Sequence[ClusterState], inventories: Iterable[Inventory], brokers: BrokersByInventory
 ) -> list[RecoveredTopic]:
+    """Return each topic that the metadata or a log shows, with its logs.
+
+    Names may still conflict.
+    """
     logs: dict[Uuid, list[tuple[int, FoundLog]]] = {}
     for inventory in inventories:
         for log in inventory.logs:
@@ -157,21 +162,24 @@ def _collect_topics(
             logs.pop(deleted.topic_id, None)
     for state in states:
         is_newest = state is states[0]
-        for topic_id, known in state.topics.items():
+        for topic_id, stored_topic in state.topics.items():
             if topic_id not in topics and (is_newest or topic_id in logs):
-                settings = state.configs.get((TOPIC, known.name), {})
+                settings = state.configs.get((TOPIC, stored_topic.name), {})
                 topics[topic_id] = RecoveredTopic(
                     topic_id,
-                    known.name,
-                    known.partitions,
+                    stored_topic.name,
+                    stored_topic.partitions,
                     settings,
-                    known.internal,
+                    stored_topic.internal,
                     is_newest,
-                    undeleted_partition_count=known.undeleted_partition_count,
+                    undeleted_partition_count=stored_topic.undeleted_partition_count,
                 )
     for topic_id, topic_logs in logs.items():
-        _, named = max(topic_logs, key=lambda entry: (not entry[1].is_stray, len(entry[1].topic)))
-        topics.setdefault(topic_id, RecoveredTopic(topic_id, named.topic)).logs = topic_logs
+        # Prefer the name of a log in use. The name of a stray folder may be truncated.
+        _, naming_log = max(
+            topic_logs, key=lambda entry: (not entry[1].is_stray, len(entry[1].topic))
+        )
+        topics.setdefault(topic_id, RecoveredTopic(topic_id, naming_log.topic)).logs = topic_logs
     return list(topics.values())
 
 
@@ -238,6 +246,10 @@ def _known_replica_ids(topic: RecoveredTopic) -> set[int]:
 def _recover_partitions(
     topic: RecoveredTopic, brokers: BrokersByInventory, level: int
 ) -> tuple[PartitionMetadata, ...]:
+    """Return the topic's partitions, without leaders.
+
+    Each broker with a log becomes a replica. `level` is the cluster's `metadata.version`.
+    """
     logs: dict[int, list[tuple[int, FoundLog]]] = {}
     for broker_id, log in topic.logs:
         logs.setdefault(log.partition, []).append((broker_id, log))
@@ -245,8 +257,8 @@ def _recover_partitions(
     for index in range(max(len(topic.known), max(logs, default=-1) + 1)):
         partition_logs = logs.get(index, [])
         if index < len(topic.known):
-            known = topic.known[index]
-            brokers_with_logs = _brokers_with_logs(partition_logs, known.replicas)
+            base_partition = topic.known[index]
+            brokers_with_logs = _brokers_with_logs(partition_logs, base_partition.replicas)
         else:
             # An unread broker may have the longest log of a partition that no metadata has.
             brokers_with_logs = _brokers_with_logs(partition_logs, ())
@@ -255,15 +267,18 @@ def _recover_partitions(
             )
             first = index % len(replicas)  # the first replica is the preferred leader
             rotated = (*replicas[first:], *replicas[:first])
-            known = PartitionMetadata(topic.topic_id, index, rotated, (), None, 0, 0)
-        replicas = [*known.replicas, *sorted(brokers_with_logs.difference(known.replicas))]
+            base_partition = PartitionMetadata(topic.topic_id, index, rotated, (), None, 0, 0)
+        replicas = [
+            *base_partition.replicas,
+            *sorted(brokers_with_logs.difference(base_partition.replicas)),
+        ]
         awaited = tuple(
             replica
             for replica in replicas
             if replica in brokers_with_logs or replica in brokers.unread
         )
         unmatched = (
-            brokers.lost.union(known.unmatched_replicas)
+            brokers.lost.union(base_partition.unmatched_replicas)
             if level >= Level.UNMATCHED_REPLICAS
             else frozenset()
         )
@@ -271,10 +286,12 @@ def _recover_partitions(
             log.leader_epoch for _, log in partition_logs if log.leader_epoch < LEADER_EPOCH_MAX
         ]
         latest = replace(
-            known,
+            base_partition,
             replicas=tuple(replicas),
-            original_order=known.original_order if len(replicas) == len(known.replicas) else (),
-            leader_epoch=max([known.leader_epoch, *epochs]),
+            original_order=base_partition.original_order
+            if len(replicas) == len(base_partition.replicas)
+            else (),
+            leader_epoch=max([base_partition.leader_epoch, *epochs]),
             unmatched_replicas=tuple(replica for replica in replicas if replica in unmatched),
         )
         partitions.append(without_leader(latest, awaited))

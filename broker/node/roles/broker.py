@@ -110,7 +110,10 @@ class BrokerRole:
         tls: Reloadable[NodeTls],
         undo: contextlib.AsyncExitStack,
     ) -> Broker:
-        """Create the components of this broker, and add their services to `internal`."""
+        """Create the components of this broker, and add their services to the `internal` listener.
+
+        Their cleanup is registered in `undo`.
+        """
         settings = self._parts.settings
         cache = self._cache
         cache.controller_epoch = self._copy_writer.controller_epoch_min
@@ -118,6 +121,8 @@ class BrokerRole:
         # to which the logs of recovered topics are about to be renamed.
         rename_logs_on_first_metadata(self._parts.vfs, logs.directories, cache, settings.node_id)
         broker = Broker(settings, logs, cache, self._parts.clock, tls)
+        # The check of callers' certificates reads from the metadata whether node names are
+        # required.
         internal.proof.states.append(lambda: cache.state)
         broker.replicas.add_to_server(internal)
         broker.transaction_service.add_to_server(internal.registry)
@@ -241,6 +246,7 @@ class BrokerRole:
         self._parts.readiness.add_problems(server.problems)
         self._parts.memory.clients = server
         server.connection_delay_ms = broker.connection_rates.delay_ms
+        # A cut-off revokes a principal's access.
         enforce_cut_offs(server, broker.services.metadata, broker.services.cut_off_effects)
         broker.confirmation.on_refusals = lambda: _on_refused_requests_changed(server)
         broker.confirmation.on_isolation = lambda: _on_isolation(server, broker)
@@ -271,9 +277,11 @@ class BrokerRole:
             self._parts.readiness.add_serving_check(self._gateway.not_serving_reasons)
             self._parts.web.open(self._gateway)
         self._parts.start(group, preload_handlers())
-        shown = ", ".join(str(listener) for listener in self._parts.settings.addresses.listeners)
-        logger.info("ottla-server node %d serves %s", self._parts.settings.node_id, shown)
-        line = f"ottla-server node {self._parts.settings.node_id} serves {shown}\n"
+        listener_text = ", ".join(
+            str(listener) for listener in self._parts.settings.addresses.listeners
+        )
+        logger.info("ottla-server node %d serves %s", self._parts.settings.node_id, listener_text)
+        line = f"ottla-server node {self._parts.settings.node_id} serves {listener_text}\n"
         if not self._parts.settings.process_log.is_json_output:
             self._parts.start(group, asyncio.to_thread(print, line, end="", flush=True))
         self._parts.readiness.stage = None
@@ -293,12 +301,14 @@ class BrokerRole:
         await server.close(None if handed_over else DRAIN_WITHOUT_QUORUM_MS_MAX)
 
     def _watch_load(self, group: asyncio.TaskGroup, services: BrokerServices) -> None:
+        """Start measuring the broker's CPU load, and publish it in the metrics."""
         watch = LoadWatch(CpuReader(self._parts.lag).read, client_times)
         services.load = watch.report
         self._parts.metrics.add_load(watch.report, is_open=services.authorizer.allows_all)
         self._parts.start(group, watch.run())
 
     def _start_scrubber(self, group: asyncio.TaskGroup, broker: Broker, logs: LogManager) -> None:
+        """Start the scrubber, which reads the stored files in the background to find damage."""
         parts = self._parts
         scrubber = Scrubber(
             logs,

@@ -98,13 +98,13 @@ class ControllerRole:
         if settings.addresses.auto_join:
             auto_join, first_users = self._join_policy(first_users, has_broker_data)
         loop = asyncio.get_running_loop()
-        crossing = EventBridge(loop)
+        event_bridge = EventBridge(loop)
         quorum = RaftMetadataLog(
             settings.node_id,
             voters,
             settings.addresses.raft(),
             folder,
-            MetadataStateMachine(crossing),
+            MetadataStateMachine(event_bridge),
             loop,
             self._parts.vfs,
             quorum_tls(tls),
@@ -114,7 +114,7 @@ class ControllerRole:
         time_file = TimeFile(self._parts.vfs, folder)
         service = ControllerService(
             quorum,
-            crossing,
+            event_bridge,
             settings.controller,
             self._parts.clock,
             voters=quorum,
@@ -122,6 +122,8 @@ class ControllerRole:
             stored_time=time_file.load(),
         )
         service.add_to_server(internal.registry)
+        # The check of callers' certificates reads from the metadata whether node names are
+        # required.
         internal.proof.states.append(lambda: service.image.state)
         with self._explain_folder_errors(folder):
             await asyncio.to_thread(quorum.start)

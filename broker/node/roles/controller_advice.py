@@ -75,8 +75,8 @@ class ControllerAdvice:
             others = await quorum.query_other_controllers()
             if (node := quorum.as_non_voter()) is not None:
                 problem = non_voter_problem(self._local_controller, node, others)
-        before, self._non_voter_problem = self._non_voter_problem, problem
-        if problem is not None and problem != before:
+        previous_problem, self._non_voter_problem = self._non_voter_problem, problem
+        if problem is not None and problem != previous_problem:
             logger.warning("%s", problem)
             has_command = problem.kind is ProblemKind.NOT_A_VOTER and problem.steps[-1].command
             if has_command and not self._parts.settings.process_log.is_json_output:
@@ -134,19 +134,22 @@ class ControllerAdvice:
             text = f"add --initialize, or set {remedies.AUTO_JOIN_SETTING}=true"
             initialize = manual_step(Action.CHANGE_SETTINGS, text, node_ids=node_ids)
             steps.append(initialize.only_if("if the whole cluster is new"))
-        lost = (
+        rejoin = (
             [join]
             if remedies.find_leader_status(others)
             else remedies.steps_requiring_majority(others, [join])
         )
         condition = "if it is new or has lost its disk" if others else "if the metadata is lost"
-        return f"{cause}; {remedy_text([*steps, lost[0].only_if(condition), *lost[1:]])}"
+        return f"{cause}; {remedy_text([*steps, rejoin[0].only_if(condition), *rejoin[1:]])}"
 
     def missing_mount_message(self) -> str:
         """Return the cause and the remedy if the disk is not mounted, and else an empty string."""
         return self._mount_advice(self._query_other_controllers())
 
     def _mount_advice(self, others: Statuses) -> str:
+        """Return the cause and the remedy if the others report this disk as not mounted, or else
+        "".
+        """
         if not (mount_point := missing_mount_point(others)):
             return ""
         _, *steps = remedies.mount_steps(
@@ -155,6 +158,10 @@ class ControllerAdvice:
         return f"no disk is mounted at {mount_point}; {remedy_text(steps)}"
 
     def _query_other_controllers(self) -> Statuses:
+        """Return each other controller's status, or a text that says why it is unknown.
+
+        This blocks.
+        """
         settings, own = self._parts.settings, self._local_controller
         peers = {node_id: (address,) for node_id, address in settings.addresses.voters().items()}
         del peers[own.node_id]

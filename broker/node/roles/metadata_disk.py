@@ -67,6 +67,9 @@ class MetadataDisk:
         self._measured = measured
 
     def headroom(self) -> list[Headroom]:
+        """Return the disk's capacity and free space as last measured, or [] if there is nothing to
+        report.
+        """
         return self._measured
 
     def problems(self) -> Iterator[Problem]:

@@ -75,6 +75,7 @@ class VoterScrub:
         raise OSError(f"a damaged file of {self._folder} cannot be written anew")
 
     async def _load(self) -> None:
+        """Load the record of earlier damage from its file."""
         timestamp_ms = self._clock.timestamp_ms()
         self._state = await asyncio.to_thread(load_state, self._vfs, self._path, timestamp_ms)
 

@@ -90,6 +90,7 @@ async def serve_test_control(parts: NodeParts, folder: Path) -> AsyncIterator[No
         raise ConfigError(f"--test-control: cannot listen in {folder} ({error})") from None
     with contextlib.closing(server):
         logger.info("a test controls this node through %s", folder)
+        # Creating the `FaultyDisk` installs it as the node's file system.
         node.state(FaultyDisk)
         network.install(node)
         await channel.apply_persistent_commands()
@@ -103,6 +104,8 @@ def _check_private(folder: Path) -> None:
 
 
 class _Channel:
+    """Serves the test's connections. Each has one JSON request and one JSON response."""
+
     def __init__(self, node: ControlledNode) -> None:
         self._node = node
         self._applied: dict[str, Any] = {}
@@ -111,8 +114,8 @@ class _Channel:
     async def apply_persistent_commands(self) -> None:
         """Run each persistent command in KEPT_FILE whose arguments have changed."""
         async with self._applying:
-            kept = json.loads((self._node.folder / KEPT_FILE).read_bytes())
-            for name, arguments in kept.items():
+            commands = json.loads((self._node.folder / KEPT_FILE).read_bytes())
+            for name, arguments in commands.items():
                 if self._applied.get(name) != arguments:
                     logger.info("the test orders %s: %.500s", name, json.dumps(arguments))
                     await run_command(self._node, name, arguments)

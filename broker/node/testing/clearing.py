@@ -35,10 +35,10 @@ from ottla.protocol.extensions.deleted_topics import deleted_name
 
 def read_users(node: ControlledNode) -> list[str]:
     """Return the salted credentials of all users, for `clear_metadata`."""
-    known = broker_of(node).broker.services.metadata.state.scram_credentials
+    credentials = broker_of(node).broker.services.metadata.state.scram_credentials
     return [
         scram_credential_message(*key, credential).SerializeToString().hex()
-        for key, credential in known.items()
+        for key, credential in credentials.items()
     ]
 
 
@@ -60,7 +60,7 @@ async def renew_topics(node: ControlledNode, names: Sequence[str]) -> list[str]:
     state = metadata.state
     if state.mirror_links or node.parts.settings.archive.url:
         return []
-    wanted = {
+    new_topics = {
         topic.name: NewTopic(
             topic.name,
             assignments={
@@ -72,10 +72,10 @@ async def renew_topics(node: ControlledNode, names: Sequence[str]) -> list[str]:
         if topic.name in names and topic.name != node.parts.settings.audit.topic
         if all(len(partition.isr) == len(partition.replicas) for partition in topic.partitions)
     }
-    old_ids = {state.topic_ids[name] for name in wanted}
+    old_ids = {state.topic_ids[name] for name in new_topics}
     async with time_limited("replace the topics"):
-        results = await client.delete_topics([*wanted], WAIT_MS_MAX)
-        new = [wanted[result.name] for result in results if result.code is ErrorCode.NONE]
+        results = await client.delete_topics([*new_topics], WAIT_MS_MAX)
+        new = [new_topics[result.name] for result in results if result.code is ErrorCode.NONE]
         created = await client.create_topics(new, timeout_ms=WAIT_MS_MAX)
         _raise_first_error((result.code, result.message) for result in created)
         await _purge(broker, lambda topic_id: topic_id in old_ids)
@@ -90,11 +90,11 @@ async def clear_metadata(
     credentials to restore.
     """
     broker = broker_of(node).broker
-    kept = {*keep_topics, node.parts.settings.audit.topic or ""}
+    kept_topics = {*keep_topics, node.parts.settings.audit.topic or ""}
     async with time_limited("clear the metadata"):
         await _delete_mirrors(broker)
         await _gather_all(
-            _delete_topics(broker, kept),
+            _delete_topics(broker, kept_topics),
             _restore_settings(broker),
             _delete_quotas(broker),
             _delete_acls(broker),
@@ -104,7 +104,7 @@ async def clear_metadata(
         )
         # Delete again, because a client may have caused a topic's automatic creation just before
         # `hold_clients` began to delay its requests.
-        await _delete_topics(broker, kept)
+        await _delete_topics(broker, kept_topics)
 
 
 async def clear_coordinators(node: ControlledNode) -> None:
@@ -151,12 +151,15 @@ async def _delete_mirrors(broker: Broker) -> None:
 
 
 async def _restore_settings(broker: Broker) -> None:
+    """Remove all settings except those of topics, and reset those of the coordinators' topics."""
     configs = broker.services.metadata.state.configs
-    wanted: dict[tuple[str, str], dict[str, str]] = {key: {} for key in configs if key[0] != TOPIC}
+    target_configs: dict[tuple[str, str], dict[str, str]] = {
+        key: {} for key in configs if key[0] != TOPIC
+    }
     for topic in (broker.groups.topic, broker.transactions.topic, broker.share_coordinator.topic):
         if topic.metadata is not None:
-            wanted[TOPIC, topic.name] = topic.initial_settings
-    for key, values in wanted.items():
+            target_configs[TOPIC, topic.name] = topic.initial_settings
+    for key, values in target_configs.items():
         if configs.get(key, {}) != values:
             changes = [ConfigChange(name, ConfigOperation.SET, values[name]) for name in values]
             await broker.client.configs.alter(
@@ -183,25 +186,27 @@ async def _delete_acls(broker: Broker) -> None:
 
 
 async def _restore_users(broker: Broker, users: Sequence[str]) -> None:
+    """Make the SCRAM credentials equal to `users`, which is a result of `read_users`."""
     messages = [pb.ScramCredentialRecord.FromString(bytes.fromhex(text)) for text in users]
-    wanted = {
+    target = {
         (message.user, message.mechanism): scram_credential_from_message(message)
         for message in messages
     }
     credentials = broker.services.metadata.state.scram_credentials
-    known = {
+    current = {
         (user, int(mechanism)): credential for (user, mechanism), credential in credentials.items()
     }
-    changed = [key for key in {**known, **wanted} if known.get(key) != wanted.get(key)]
+    changed = [key for key in {**current, **target} if current.get(key) != target.get(key)]
     # One command may not both set and remove credentials of the same user.
     for mechanism in {key[1] for key in changed}:
         for part in split_for_commands(
-            [(*key, wanted.get(key)) for key in changed if key[1] == mechanism]
+            [(*key, target.get(key)) for key in changed if key[1] == mechanism]
         ):
             _raise_first_error((await broker.client.users.alter(part, WAIT_MS_MAX)).values())
 
 
 async def _clear_accounts(broker: Broker) -> None:
+    """Unblock all principals, and remove them from their groups."""
     for account in [*broker.services.metadata.state.accounts.values()]:
         if account.groups or account.is_blocked:
             change = pb.AlterAccount(

@@ -102,6 +102,7 @@ def topics_in_use(node: ControlledNode) -> list[str]:
 
 
 def _consumer_connections(node: ControlledNode) -> list[Session]:
+    """Return the open client connections that have sent a Fetch request."""
     return [
         session
         for session in ([] if node.running is None else node.running.server.sessions())

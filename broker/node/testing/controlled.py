@@ -70,6 +70,7 @@ class MemberConnections:
         return len(self._connection_ids)
 
     def note(self, group_id: str, member_id: str, session: Session) -> None:
+        """Record that the member has sent a request on this connection."""
         self._connection_ids[group_id, member_id] = session.connection_id
         self._connection_ids.move_to_end((group_id, member_id))
         if len(self._connection_ids) > MEMBERS_MAX:
@@ -100,6 +101,7 @@ class LookedUpTopics:
         self._topics: dict[str, set[str]] = {}
 
     def note(self, session: Session, names: Iterable[str]) -> None:
+        """Record that the connection has looked up these topics, until it closes."""
         key = session.connection_id
         if key not in self._topics:
             self._topics[key] = set()
@@ -113,6 +115,8 @@ class LookedUpTopics:
 
 
 class _ObservedHandler(LazyHandler):
+    """Wraps a handler to record members and topic lookups, and to delay requests during a reset."""
+
     __slots__ = ("_handler", "_node")
 
     def __init__(self, handler: Handler, node: ControlledNode) -> None:
@@ -187,8 +191,8 @@ class ControlledNode:
         """
         if kind not in self._states:
             self._states[kind] = kind(self)
-        found: T = self._states[kind]
-        return found
+        instance: T = self._states[kind]
+        return instance
 
     def with_broker(self, use: Callable[[RunningBroker], None]) -> None:
         """Call `use` as soon as `running` is set."""

@@ -97,10 +97,13 @@ class FaultyDisk(OsVfs):
 
 
 def _as_prefix(path: str) -> str:
+    """Return the resolved path with a trailing separator."""
     return os.path.join(os.path.realpath(path), "")
 
 
 class _FaultyFile(OsFile):
+    """A file whose writes and syncs suffer the faults of its disk."""
+
     __slots__ = ("_disk",)
 
     def __init__(self, path: str, mode: OpenMode, disk: FaultyDisk) -> None:

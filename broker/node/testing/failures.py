@@ -85,14 +85,14 @@ class Request:
 
     def topics(self, only: str | None) -> set[Entity]:
         """Return the names and ids of the request's topics, or just those of the topic `only`."""
-        key, body, known = self.spec.api_key, self.body, self.services.metadata.state.topic_ids
+        key, body, topic_ids = self.spec.api_key, self.body, self.services.metadata.state.topic_ids
         named = entities(body, self.version)
-        found = {topic for kind in TOPIC_ENTITIES for topic in named.get(kind, ())}
+        topics = {topic for kind in TOPIC_ENTITIES for topic in named.get(kind, ())}
         if key is ApiKey.FETCH and body.session_epoch > 0:
-            found.update(self.services.fetch_sessions.topics(body.session_id))
+            topics.update(self.services.fetch_sessions.topics(body.session_id))
         elif key is ApiKey.METADATA and (body.topics is None or not (self.version or body.topics)):
-            found.update(known)
-        return found if only is None else found & {only, known.get(only)}
+            topics.update(topic_ids)
+        return topics if only is None else topics & {only, topic_ids.get(only)}
 
 
 def failing_handler(
@@ -123,6 +123,7 @@ def failing_handler(
         response.results = [
             DescribeLogDirsResult(int(code), directory.path) for directory in folders
         ]
+    # Encode and decode the response, because this version may lack the field with the error.
     received = type(response).decode(response.encode(request.version), request.version)
     return (lambda: response) if _has_error(received) else None
 
@@ -132,6 +133,7 @@ def _close_connection() -> Response:
 
 
 def _has_error(part: Any) -> bool:
+    """Return whether a response has an error code other than 0, at any depth."""
     if isinstance(part, list):
         return any(map(_has_error, part))
     if not dataclasses.is_dataclass(part):
@@ -141,6 +143,7 @@ def _has_error(part: Any) -> bool:
 
 
 def _fail_topics(request: Request, code: ErrorCode, topics: set[Entity]) -> Reply[Response]:
+    """Respond with the error for `topics`, and let the handler serve the request's other topics."""
     rest, failed = split(request.body, request.version, TOPIC_ENTITIES, lambda t: t not in topics)
     if request.spec.api_key is ApiKey.PRODUCE:
         for part in failed:
@@ -174,6 +177,8 @@ def _fail_fetch(request: Request, code: ErrorCode, topics: set[Entity]) -> Reply
 
 
 class _FailingReplicas:
+    """Stands in for the replica manager, and raises the injected error for the failing topics."""
+
     def __init__(self, request: Request, code: ErrorCode, topics: set[Entity]) -> None:
         self._replicas = request.services.replicas
         self._code = code

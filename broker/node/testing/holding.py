@@ -52,6 +52,7 @@ class RequestHold:
             self._ended.set()
 
     async def serve_after_release(self, handle: Callable[[], Reply[Response]]) -> Response:
+        """Call the handler once the switch is off, or after `_HELD_SECONDS_MAX`."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_HELD_SECONDS_MAX):
                 await self._ended.wait()

@@ -45,14 +45,14 @@ def partitions(node: ControlledNode, faults: Sequence[Mapping[str, Any]]) -> Non
 
     Each fault has `sides`, two lists of node ids, and `ports`, the internal port of each node.
     """
-    cut = {
+    cut_off_ports = {
         other: fault["ports"][str(other)]
         for fault in faults
         for near, far in (fault["sides"], reversed(fault["sides"]))
         if node.parts.settings.node_id in near
         for other in far
     }
-    node.state(NetworkPartitions).cut(cut)
+    node.state(NetworkPartitions).cut(cut_off_ports)
 
 
 def install(node: ControlledNode, replace: Callable[[Any, str, Any], None] = setattr) -> None:
@@ -113,6 +113,9 @@ class _PartitionedPeer(Peer):
             ended.set()
 
     def _end_when_silent(self, ended: threading.Event) -> None:
+        """Hang up a call that was cut off, when the partition heals or gRPC's keepalive would
+        expire.
+        """
         silent_seconds = 0.0
         while not ended.is_set():
             if self.is_cut() or self._has_lost_message:
@@ -154,6 +157,10 @@ class NetworkPartitions:
                 self._black_hole_connection(connection, caller)
 
     def _admit_connection(self, connection: Http2Connection, user_agent: str) -> bool:
+        """Return whether to serve a call.
+
+        The connection of a caller that is cut off is silenced.
+        """
         caller = user_agent.partition(" ")[0]  # gRPC appends its own name
         if caller in self._cut_off_user_agents:
             self._black_hole_connection(connection, caller)
@@ -162,6 +169,7 @@ class NetworkPartitions:
         return True
 
     def _black_hole_connection(self, connection: Http2Connection, caller: str) -> None:
+        """Keep the connection open, but discard all that it receives."""
         has_served = self._callers_by_connection.pop(connection, None) is not None
         transport = connection.detach()
         if transport is not None and not transport.is_closing():

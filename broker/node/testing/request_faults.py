@@ -105,6 +105,8 @@ def _create_request_faults(node: ControlledNode) -> RequestFaults:
 
 @dataclass(frozen=True, slots=True)
 class _Rule:
+    """One fault of the test. Without a `topic`, it applies to all requests of its API."""
+
     api_key: int
     topic: str | None
     counter: HitCounter
@@ -122,6 +124,10 @@ class RequestFaults:
         self._rules: dict[int, _Rule] = {}
 
     def apply(self, faults: Sequence[Mapping[str, Any]], dispatcher: Dispatcher) -> None:
+        """Replace the faults.
+
+        Those that stay keep their state, and ended delays release their responses.
+        """
         ended = self._rules
         self._rules = {
             fault["id"]: ended.pop(fault["id"], self._build_rule(fault)) for fault in faults
@@ -156,6 +162,7 @@ class RequestFaults:
 
 
 def _matching_delay(rules: Sequence[_Rule], request: Request) -> ResponseDelay | None:
+    """Return the first delay that applies to the request and has hits left, and count the hit."""
     for rule in rules:
         if (
             isinstance(rule.effect, ResponseDelay)
@@ -167,6 +174,7 @@ def _matching_delay(rules: Sequence[_Rule], request: Request) -> ResponseDelay |
 
 
 def _respond(rules: Sequence[_Rule], request: Request) -> Reply[Response]:
+    """Serve the request, with the first error that applies to it and has hits left."""
     for rule in rules:
         if isinstance(rule.effect, ErrorCode):
             fail = failing_handler(request, rule.effect, rule.topic)

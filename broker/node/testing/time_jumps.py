@@ -62,6 +62,7 @@ async def expire(
 
 
 async def _expire_locks(broker: Broker) -> None:
+    """Expire the record locks of share groups, and wait until the resulting state is stored."""
     if broker.shares.opened is None:
         return
     by_group = broker.shares.opened.partitions.by_group
