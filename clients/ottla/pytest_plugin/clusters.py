@@ -78,6 +78,7 @@ class Clusters:
     def main(self) -> Cluster:
         """Return the main cluster, and start it at the first call."""
         if self._main is None:
+            # Only a worker of pytest-xdist with `ottla_shared` has a socket path.
             if self._socket_path is None:
                 cluster = settings.new_cluster(self._config, has_fixed_ports=True)
             else:
@@ -210,6 +211,7 @@ class Clusters:
         return not names.isdisjoint(self._fixture_names)
 
     def _cluster_of_test(self) -> Cluster | None:
+        """Return the open cluster that the current test uses, or None."""
         cluster = None
         if self._wants_clean_cluster:
             cluster = self._clean_cluster or self._main
@@ -236,6 +238,7 @@ class Clusters:
         return self._clean_cluster
 
     def _open_clusters(self) -> list[Cluster]:
+        """Return the clusters that have been started and are not closed yet."""
         return [
             cluster
             for cluster in (self._main, self._clean_cluster)
@@ -267,6 +270,7 @@ class Clusters:
     def _end_previous_test(self) -> None:
         if self._main is None or self._main not in self._open_clusters():
             return
+        # `_needs_reset` means that an earlier test has used the main cluster as its clean cluster.
         if self._needs_reset and not self._wants_clean_cluster:
             self._reset(self._main)  # the previous test may have left faults
             self._needs_reset = False
@@ -278,16 +282,17 @@ class Clusters:
             self._main.end_test()
 
     def _prepare_test(self, item: pytest.Item) -> None:
-        marked = settings.marked_settings(item)
+        """Reset the clean cluster if the test wants it, and apply the marker's broker settings."""
+        marker_settings = settings.marked_settings(item)
         if self._wants_clean_cluster:
             cluster = self._cluster_to_reset()
             self._reset(cluster)
-            cluster.configure(marked)
+            cluster.configure(marker_settings)
             if cluster is self._main:
                 return
-            marked = {}
-        if marked or (self._wants_cluster and self._main in self._open_clusters()):
-            self.main().configure(marked)
+            marker_settings = {}
+        if marker_settings or (self._wants_cluster and self._main in self._open_clusters()):
+            self.main().configure(marker_settings)
 
     def _reset(self, cluster: Cluster) -> None:
         # Serializers that the project created at import cache the ids of their schemas. The main

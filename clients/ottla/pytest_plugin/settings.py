@@ -60,8 +60,8 @@ def variable_templates(config: pytest.Config) -> dict[str, str]:
         if _SECOND_ASSIGNMENT_PATTERN.search(template):
             raise ConfigError(f"ottla_env: put {name} and the next variable on separate lines")
         for unknown in set(_PLACEHOLDER.findall(template)) - set(_PLACEHOLDERS):
-            known = ", ".join(f"{{{placeholder}}}" for placeholder in _PLACEHOLDERS)
-            raise ConfigError(f"ottla_env: there is no {{{unknown}}} for {name}; use {known}")
+            choices = ", ".join(f"{{{placeholder}}}" for placeholder in _PLACEHOLDERS)
+            raise ConfigError(f"ottla_env: there is no {{{unknown}}} for {name}; use {choices}")
     return templates
 
 
@@ -130,10 +130,10 @@ def _read_lines(config: pytest.Config, name: str) -> list[str]:
 def _read_assignments(config: pytest.Config, setting: str, *, example: str) -> dict[str, str]:
     values = {}
     for line in _read_lines(config, setting):
-        found = _ASSIGNMENT.fullmatch(_unquote(line))
-        if found is None:
+        assignment = _ASSIGNMENT.fullmatch(_unquote(line))
+        if assignment is None:
             raise ConfigError(f"{setting}: expected lines such as {example}, not {line!r}")
-        values[found[1]] = _unquote(found[2])
+        values[assignment[1]] = _unquote(assignment[2])
     return values
 
 

@@ -24,6 +24,8 @@ _SET_UP_HOOKS: Final = ("setUpClass", "setup_class", "setup_method", "setUpModul
 
 
 class Variables:
+    """Sets the variables of `ottla_env`, and detects when other code changes them."""
+
     def __init__(self) -> None:
         self._watched: dict[str, str] = {}
         self._patched: dict[object, set[str]] = {}

@@ -71,8 +71,14 @@ class HelperClient(Admin):
         for failure in self.cluster.refresh(names).values():
             if not failure.retriable:
                 raise failure
-        known = [self.cluster.topics[name] for name in names if name in self.cluster.topics]
-        return [(topic.name, partition.index) for topic in known for partition in topic.partitions]
+        existing_topics = [
+            self.cluster.topics[name] for name in names if name in self.cluster.topics
+        ]
+        return [
+            (topic.name, partition.index)
+            for topic in existing_topics
+            for partition in topic.partitions
+        ]
 
     def last_stable_offsets(
         self, partitions: Collection[TopicPartition]
@@ -170,6 +176,7 @@ class HelperClient(Admin):
 
     def _decode(self, record: ConsumerRecord) -> Record:
         key, value = decode_text(record.key), decode_json(record.value)
+        # `unframe` returns a result if the data names a schema of the registry.
         if record.key is not None and unframe(record.key, record.headers, is_key=True):
             key = _decoded_content(self._decoder(record.topic).key(record))
         if record.value is not None and unframe(record.value, record.headers):
@@ -201,9 +208,11 @@ def _has_reached_ends(
 
 
 def _decoded_content(shown: Shown) -> Any:
+    """Return the decoder's result as a JSON value, or the raw bytes if it is not decoded."""
     if shown.version is None and shown.kind != "JSON":
         return shown.data
-    return json.loads(getattr(shown.source, "plain", shown.source))  # see formats.WithBranches
+    # `plain` is Avro's JSON without the names of union branches.
+    return json.loads(getattr(shown.source, "plain", shown.source))
 
 
 def _explain_timestamp(topic: str, timestamp_ms: int) -> str:

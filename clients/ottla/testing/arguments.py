@@ -47,6 +47,7 @@ class FixedPorts:
             claim_ports([port])  # so that `free_ports` does not return it
 
     def applied_to(self, node: NodePlan) -> NodePlan:
+        """Return the node with the fixed ports. Node N uses the ports of node 1 plus N - 1."""
         if self._port is not None:
             node = replace(node, client_port=self._port + node.node_id - 1)
         if self._http_port is not None:

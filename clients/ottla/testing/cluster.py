@@ -1,4 +1,9 @@
-"""`Cluster`: starts real brokers for a test, and lets the test stop, pause and reset them."""
+"""`Cluster`: starts real brokers for a test, and lets the test stop, pause and reset them.
+
+Its base classes add more methods: `Faults` injects faults, and `Helpers` sends records and waits
+for them. `_cluster` owns the processes, and `_control` sends test commands to the nodes.
+`_time.age_logs()` runs retention and compaction with the time that `advance` has set.
+"""
 
 from __future__ import annotations
 
@@ -289,17 +294,17 @@ class Cluster(Faults, Helpers):
 
         Addresses and data stay. Nothing happens if the nodes already have these settings.
         """
-        before = self._cluster.plan.settings
+        previous_settings = self._cluster.plan.settings
         if self._initial_settings is None:
-            self._initial_settings = before
-        wanted = {**self._initial_settings, **settings}
-        if wanted == before:
+            self._initial_settings = previous_settings
+        new_settings = {**self._initial_settings, **settings}
+        if new_settings == previous_settings:
             return
-        check_listeners(replace(self._cluster.plan, settings=wanted))
+        check_listeners(replace(self._cluster.plan, settings=new_settings))
         try:
-            self._restart_with(wanted)
+            self._restart_with(new_settings)
         except OttlaError:
-            self._restart_with(before)
+            self._restart_with(previous_settings)
             raise
 
     def wait_serving(self, node_id: int) -> None:
@@ -364,6 +369,7 @@ class Cluster(Faults, Helpers):
                 -1 if replication_factor is None else replication_factor,
                 {key: _setting_text(value) for key, value in (settings or {}).items()},
             )
+            # Listing the offsets waits until each leader serves its partition.
             created = admin.describe_topic(name).partitions
             admin.list_offsets(
                 {(name, partition.index): OffsetSpec.LATEST for partition in created}
@@ -430,16 +436,17 @@ class Cluster(Faults, Helpers):
                 f"reset() would delete data that {self.directory} had before this test; "
                 "use a cluster in a new folder"
             )
-        kept = [keep_topics] if isinstance(keep_topics, str) else list(keep_topics)
+        kept_topics = [keep_topics] if isinstance(keep_topics, str) else list(keep_topics)
         self.clear_faults()
         self._time.reset()
         for node_id in set(self.running) - set(self._control.unpaused_nodes()):
             self._control.resume(node_id)
         self._control.start_all()
         with self._admin() as access:
+            # Remember the running consumers, to wait below until they fetch again.
             self._consumers.note(access)
         with blocking_other_clients(self._control):
-            clear(self._control, node_ids, kept, self._initial_users)
+            clear(self._control, node_ids, kept_topics, self._initial_users)
             self._forget_records()
             self._create_declared_resources()
         with self._admin() as access:
@@ -524,9 +531,9 @@ class Cluster(Faults, Helpers):
             return True
         # A node that was paused or cut off may not have learnt yet that it was fenced. The
         # responding node with the freshest metadata must therefore list it as a broker too.
-        awake = self._control.unpaused_nodes()
+        unpaused = self._control.unpaused_nodes()
         for other_id in self._nodes_by_metadata_freshness():
-            if other_id in awake and (brokers := self._brokers_known_to(other_id)):
+            if other_id in unpaused and (brokers := self._brokers_known_to(other_id)):
                 return node_id in brokers
         return False
 
@@ -536,14 +543,14 @@ class Cluster(Faults, Helpers):
 
     def _start(self) -> None:
         require_posix()
-        if self._directory is not None and (found := LocalCluster.load(self._directory)):
-            if self._archive not in (None, found.plan.settings.get(URL_SETTING)):
+        if self._directory is not None and (existing := LocalCluster.load(self._directory)):
+            if self._archive not in (None, existing.plan.settings.get(URL_SETTING)):
                 raise ConfigError(
                     f"the cluster in {self._directory} was not created with this archive; use a "
                     "new folder, or change it with 'ottla up --archive'"
                 )
-            self._fixed_ports.check_matches_cluster(found)
-            self._local = found
+            self._fixed_ports.check_matches_cluster(existing)
+            self._local = existing
             self._start_existing()
             return
         create_archive(self._archive or "")
@@ -572,19 +579,19 @@ class Cluster(Faults, Helpers):
     def _plan(self) -> ClusterPlan:
         cluster_id = uuid_text(random_uuid(random.Random()))
         self._fixed_ports.claim(self._brokers)
-        free = plan_on_ports(free_ports(PORTS_PER_NODE * self._brokers))
-        nodes = tuple(map(self._fixed_ports.applied_to, free))
+        on_free_ports = plan_on_ports(free_ports(PORTS_PER_NODE * self._brokers))
+        nodes = tuple(map(self._fixed_ports.applied_to, on_free_ports))
         return ClusterPlan(cluster_id, nodes, self._settings, self._secure)
 
     def _wait_ready(self) -> None:
         all_nodes = set(self.node_ids)
-        waiting = set(all_nodes)
+        unready_nodes = set(all_nodes)
 
         def is_ready() -> bool:
-            for node_id in sorted(waiting):
+            for node_id in sorted(unready_nodes):
                 if self._brokers_known_to(node_id) != all_nodes:
                     return False
-                waiting.discard(node_id)
+                unready_nodes.discard(node_id)
             return True
 
         self._cluster.wait_ready(is_ready, self._start_seconds_max)

@@ -191,6 +191,7 @@ class Faults:
         for command, fields, counter in list(self.__active.values()):
             if command != "request_faults":
                 lines.append(f"A fault is in force: {command.replace('_', ' ')}")
+            # A fault that has reached its number of hits is used up, and is not listed.
             elif counter.hits() != fields["times"]:
                 effect = ErrorCode(fields["error"]).name if "error" in fields else "a delay"
                 lines.append(f"A fault is in force: {effect} for {ApiKey(fields['api']).name}")
@@ -255,6 +256,7 @@ class Faults:
         return set(map(self.__check_node_id, nodes if isinstance(nodes, Iterable) else [nodes]))
 
     def _note_interrupted(self, node_ids: set[int]) -> None:
+        """Record that these nodes were paused or cut off, so their metadata may be outdated."""
         earlier = [node_id for node_id in self._interrupted_nodes if node_id not in node_ids]
         self._interrupted_nodes = earlier + sorted(node_ids)
 
@@ -271,6 +273,7 @@ class Faults:
         )
 
     def _nodes_without_quorum(self) -> set[int]:
+        """Return the nodes that the network partitions cut off from a majority of the voters."""
         voters = {voter.node_id for voter in self.__plan().voters}
         reachable_voters = {node.node_id: set(voters) for node in self.__plan().nodes}
         for fault in self.__faults_of_kind("partitions"):
@@ -326,11 +329,15 @@ def _look_up_name(kind: str, name: str, known: Mapping[str, T], example: str) ->
     spellings = {_normalize_name(known_name): known_name for known_name in known}
     if _normalize_name(name) in spellings:
         return known[spellings[_normalize_name(name)]]
-    close = [
+    similar_names = [
         spellings[match]
         for match in difflib.get_close_matches(_normalize_name(name), spellings, n=2)
     ]
-    hint = f"did you mean {' or '.join(close)}?" if close else f"use Kafka's name, like {example}"
+    hint = (
+        f"did you mean {' or '.join(similar_names)}?"
+        if similar_names
+        else f"use Kafka's name, like {example}"
+    )
     raise ConfigError(f"brokers have no {kind} {name!r}; {hint}")
 
 

@@ -76,8 +76,8 @@ class AssignmentWatcher:
         if not partitions:
             raise NotYet(f"{name} has no partitions; {_CREATE_TOPICS_ADVICE}")
         for topic in sorted({*self._topics, *(topic for topic, _ in partitions)}):
-            wanted = access.partitions([topic])
-            if not wanted or not partitions.issuperset(wanted):
+            topic_partitions = access.partitions([topic])
+            if not topic_partitions or not partitions.issuperset(topic_partitions):
                 raise NotYet(f"{name} lacks partitions of topic {topic!r}; {_CREATE_TOPICS_ADVICE}")
 
     def _has_positions(self, access: HelperClient, group: GroupDescription) -> bool:
@@ -131,30 +131,32 @@ class RunningConsumers:
         if not self._fetches:
             return
         existing = set(access.partitions({topic for _, (topic, _) in self._fetches}))
-        fetched = {key for key in self._fetches if key[1] in existing}
+        awaited_fetches = {key for key in self._fetches if key[1] in existing}
         groups = [
             group.group_id
             for group in self._groups
-            if not fetched.isdisjoint(_expected_fetches([group]))
+            if not awaited_fetches.isdisjoint(_expected_fetches([group]))
         ]
-        members = self._connected_members()
-        assignments = {
-            name: AssignmentWatcher(name, members[name], []) for name in groups if members[name]
+        member_counts = self._connected_members()
+        watchers = {
+            name: AssignmentWatcher(name, member_counts[name], [])
+            for name in groups
+            if member_counts[name]
         }
         since_ms = CLOCK.now_ms()
 
         def check() -> None:
-            for group_id in assignments.keys() & self._connected_members():
-                assignments[group_id].check(access)
+            for group_id in watchers.keys() & self._connected_members():
+                watchers[group_id].check(access)
             connected = set().union(*self._control.call_all("fetching_clients").values())
-            expected = {key for key in fetched if key[0] in connected}
+            expected = {key for key in awaited_fetches if key[0] in connected}
             if not expected <= fetches_since(access, since_ms).keys():
                 raise NotYet("a consumer has not returned")
 
         try:
-            wait(check, RETURN_SECONDS_MAX if assignments else RETURN_SECONDS_MAX / 4)
+            wait(check, RETURN_SECONDS_MAX if watchers else RETURN_SECONDS_MAX / 4)
         except NotYet:
-            self._unresumed_fetches |= fetched
+            self._unresumed_fetches |= awaited_fetches
 
     def _connected_members(self) -> Counter[str]:
         """Return the number of connected members, by group id."""
@@ -219,9 +221,11 @@ def finished_offsets(access: HelperClient, group: GroupDescription) -> dict[Topi
     """Return the offsets below which the group has finished every record."""
     if group.type != "share":
         return access.committed_offsets(group.group_id)
-    found = access.share_offsets(group.group_id)
+    share_offsets = access.share_offsets(group.group_id)
     return {
-        key: offset.start_offset for key, offset in found.items() if offset.start_offset is not None
+        key: offset.start_offset
+        for key, offset in share_offsets.items()
+        if offset.start_offset is not None
     }
 
 
@@ -241,11 +245,12 @@ def describe_group(access: HelperClient, group_id: str) -> GroupDescription:
 
 def active_groups(access: HelperClient) -> list[GroupDescription]:
     """Return the groups that have members."""
-    listed = [group for group in access.list_groups() if group.state not in IDLE_GROUP_STATES]
-    return [describe_group(access, group.group_id) for group in listed]
+    listings = [group for group in access.list_groups() if group.state not in IDLE_GROUP_STATES]
+    return [describe_group(access, group.group_id) for group in listings]
 
 
 def _expected_fetches(groups: Collection[GroupDescription]) -> Counter[tuple[str, TopicPartition]]:
+    """Count the members that should fetch, by client id and partition, except in share groups."""
     return Counter(
         (member.client_id, partition)
         for group in groups

@@ -183,14 +183,14 @@ class Helpers(ABC):
 
         def attempt(access: HelperClient) -> list[Record]:
             is_last = CLOCK.now_ms() >= deadline_ms
-            found = search.find(access)
-            if not found and not is_last:
+            matches = search.find(access)
+            if not matches and not is_last:
                 raise NotYet(f"topic {topic!r} is still watched")
-            return list(found.values())
+            return list(matches.values())
 
-        if found := self.__wait(attempt, max(seconds, TIMEOUT_SECONDS), topic):
+        if matches := self.__wait(attempt, max(seconds, TIMEOUT_SECONDS), topic):
             title = f"expected no record{search.expected} in topic {topic!r}, but found:"
-            raise AssertionError("\n".join([title, *list_records(found)]))
+            raise AssertionError("\n".join([title, *list_records(matches)]))
         if not self.__received_records(topic).has_existed:
             warnings.warn(
                 f"topic {topic!r} does not exist; correct its name, or add it to ottla_topics",
@@ -291,9 +291,9 @@ class Helpers(ABC):
         for (topic, index), offset in sorted(
             self.__previous_test_end.offsets(self._control).items()
         ):
-            known = offsets.setdefault(topic, [])
-            unknown = [0] * (index - len(known))
-            known += [*unknown, offset]
+            topic_offsets = offsets.setdefault(topic, [])
+            gap_zeros = [0] * (index - len(topic_offsets))
+            topic_offsets += [*gap_zeros, offset]
         return {topic: ends for topic, ends in offsets.items() if any(ends)}
 
     def report(self) -> str:
@@ -348,6 +348,8 @@ class Helpers(ABC):
         problems = []
         try:
             with self._admin() as access:
+                # `renews` lets the cleaner recreate unused topics. That is done only in a healthy
+                # cluster.
                 renews = not self.__describe_disruptions()
                 for problem in self.__cleaner.clean_up(access, self.__test_start, renews=renews):
                     problems.append(problem)
@@ -381,6 +383,11 @@ class Helpers(ABC):
     def __wait(
         self, attempt: Callable[[HelperClient], T], timeout: float, topic: str | None = None
     ) -> T:
+        """Retry `attempt` until it raises no NotYet.
+
+        After `timeout`, raise a WaitTimeoutError that describes the cluster's activity, beginning
+        with `topic`.
+        """
         self.__was_helper_used = True
         self._control.call_all("wait_replicated")
         with self._admin(_ATTEMPT_SECONDS) as access:

@@ -57,6 +57,7 @@ class EndOffsetSnapshot:
         return self._ends.get((topic_id, index), 0)
 
     def offsets(self, control: Control) -> dict[TopicPartition, int]:
+        """Return this snapshot's end offset for each current partition, by topic name and index."""
         if not self._ends:
             return {}
         return {partition: offsets.start for partition, offsets in self.since(control).items()}
@@ -122,15 +123,22 @@ class Cleaner:
         if not written:
             return
         idle_groups = _idle_groups(access)
-        names = {topic for topic, _ in written} - subscribed
-        recreated_topics = _recreate_topics(access, began, names) if renews else set()
+        unsubscribed_topics = {topic for topic, _ in written} - subscribed
+        recreated_topics = _recreate_topics(access, began, unsubscribed_topics) if renews else set()
+        # Move each group without members past the test's records, or to 0 in a recreated topic.
         for group, finished in idle_groups:
-            ends = {key: new.stop for key, new in written.items() if finished.get(key, -1) in new}
+            ends = {
+                key: test_offsets.stop
+                for key, test_offsets in written.items()
+                if finished.get(key, -1) in test_offsets
+            }
             _set_offsets(
                 access, group, ends | {key: 0 for key in finished if key[0] in recreated_topics}
             )
         remaining_ranges = {
-            key: new for key, new in written.items() if key[0] not in recreated_topics
+            key: test_offsets
+            for key, test_offsets in written.items()
+            if key[0] not in recreated_topics
         }
         _delete_records(
             access, {key: remaining_ranges[key] for key in remaining_ranges.keys() - unfinished}
@@ -171,8 +179,8 @@ def _end_transactions(
     try:
         wait(check, COMMIT_SECONDS_MAX)
     except NotYet:
-        for listed in access.list_transactions(["Ongoing"]):
-            name = listed.transactional_id
+        for transaction in access.list_transactions(["Ongoing"]):
+            name = transaction.transactional_id
             if written.keys() & access.describe_transaction(name).partitions:
                 access.fence(name)
                 yield f"aborted transaction {name!r} of an earlier test"

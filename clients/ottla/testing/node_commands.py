@@ -84,6 +84,8 @@ class ClusterTime:
         """Apply the advanced time to the logs of all nodes, including nodes that missed a jump."""
         idle_rounds = 0
         for _ in range(_LOG_AGEING_ROUNDS_MAX if self._jumps else 0):
+            # Each node returns whether it has compacted a log, and whether a log still waits for
+            # that.
             results = [*filter(None, self._control.call_all("age_logs").values())]
             idle_rounds = 0 if any(compacted for compacted, _ in results) else idle_rounds + 1
             if idle_rounds == _IDLE_ROUNDS_MAX or not any(waits for _, waits in results):
@@ -99,6 +101,7 @@ class ClusterTime:
         return self._jumps[-1].ahead_ms if self._jumps else 0
 
     def _jump(self, skipped_ms: int, cut_off: set[int], heartbeats: bool) -> None:
+        """Move the clocks by `skipped_ms`, and let the coordinators expire what is due."""
         find_fault = partial(_why_coordinators_not_ready, cut_off)
         statuses = wait_statuses(self._control, find_fault, FAILOVER_SECONDS_MAX)
         self._set_jumps(
@@ -162,10 +165,11 @@ class Status:
 
 def read_statuses(control: Control) -> dict[int, Status]:
     """Return the status of each node that is running and not paused."""
-    return {node_id: Status(**found) for node_id, found in control.call_all("status").items()}
+    return {node_id: Status(**fields) for node_id, fields in control.call_all("status").items()}
 
 
 def newest_status(statuses: Mapping[int, Status]) -> Status:
+    """Return the status of the node with the newest metadata."""
     return max(statuses.values(), key=lambda status: status.metadata_offset, default=Status(0))
 
 

@@ -54,17 +54,17 @@ class ReceivedRecords:
         for (topic, index), end in ends.items():
             start = self._positions.get((topic_id, index), self._boundary.offset(topic_id, index))
             ranges[topic, index] = range(start, max(start, end))
-        new, size = [], self._bytes
+        new_records, size_bytes = [], self._bytes
         for record in access.read(ranges):
-            new.append(record)
-            size += len(record.key or b"") + len(record.value or b"")
-            if size > BYTES_MAX or len(self.records) + len(new) > RECORDS_MAX:
+            new_records.append(record)
+            size_bytes += len(record.key or b"") + len(record.value or b"")
+            if size_bytes > BYTES_MAX or len(self.records) + len(new_records) > RECORDS_MAX:
                 raise OttlaError(
                     f"this test has written more than {RECORDS_MAX:,} records or {BYTES_MAX >> 20} "
                     f"MiB to topic {self.topic!r}; read them with a consumer"
                 )
-        self.records += access.decode(new)
-        self._bytes = size
+        self.records += access.decode(new_records)
+        self._bytes = size_bytes
         for (_, index), offsets in ranges.items():
             self._positions[topic_id, index] = offsets.stop
 
@@ -97,18 +97,20 @@ class RecordSearch:
         Raises NotYet if there are fewer.
         """
         with self._received.lock:
-            found = dict(islice(self.find(access).items(), count))
-            if len(found) < count or is_cancelled():
-                raise NotYet(self._describe_missing(access, len(found), count))
-            self._received.returned.update(found)
-        return list(found.values())
+            matches = dict(islice(self.find(access).items(), count))
+            if len(matches) < count or is_cancelled():
+                raise NotYet(self._describe_missing(access, len(matches), count))
+            self._received.returned.update(matches)
+        return list(matches.values())
 
     def _describe_missing(self, access: HelperClient, found: int, count: int) -> str:
-        topic, returned = self._received.topic, len(self._received.returned)
+        topic, returned_count = self._received.topic, len(self._received.returned)
         if topic not in access.cluster.topics:
             return f"topic {topic!r} does not exist"
         records = "no record" if count == 1 else f"{found} of {count} records"
-        besides = f", besides {returned} that earlier waits have returned" if returned else ""
+        besides = (
+            f", besides {returned_count} that earlier waits have returned" if returned_count else ""
+        )
         return f"topic {topic!r} has {records}{self.expected}{besides}"
 
 

@@ -156,6 +156,10 @@ def _as_config_error() -> Iterator[None]:
 def _matches_condition(
     wanted: Any, decoded: Any, raw: bytes | None, as_sent: Callable[[Any], bytes | None]
 ) -> bool:
+    """Return whether a key or value matches `wanted`, either as raw bytes or decoded.
+
+    `as_sent` encodes `wanted` as a producer would.
+    """
     if wanted is ANY:
         return True
     with contextlib.suppress(ConfigError):  # an object that compares itself, such as pytest.approx
@@ -174,22 +178,22 @@ def _matches_condition(
     return _contains(decode_json(raw) if isinstance(decoded, str) else decoded, wanted)
 
 
-def _contains(found: Any, wanted: Any) -> bool:
-    """Return whether the values are equal, except that a dict in `found` may have more fields."""
+def _contains(actual: Any, wanted: Any) -> bool:
+    """Return whether the values are equal, except that a dict in `actual` may have more fields."""
     if isinstance(wanted, Mapping):
-        return isinstance(found, dict) and all(
-            name in found and _contains(found[name], part) for name, part in wanted.items()
+        return isinstance(actual, dict) and all(
+            name in actual and _contains(actual[name], part) for name, part in wanted.items()
         )
     if isinstance(wanted, list | tuple):
-        has_length = isinstance(found, list) and len(found) == len(wanted)
-        return has_length and all(map(_contains, found, wanted))
-    if wanted == found:
+        has_length = isinstance(actual, list) and len(actual) == len(wanted)
+        return has_length and all(map(_contains, actual, wanted))
+    if wanted == actual:
         return True
     try:
         as_sent = json.loads(encode_json(wanted))  # for example, a dataclass or a date
     except ConfigError:  # an object that compares itself, such as pytest.approx
         return False
-    return _contains(found, as_sent) if isinstance(as_sent, dict) else bool(found == as_sent)
+    return _contains(actual, as_sent) if isinstance(as_sent, dict) else bool(actual == as_sent)
 
 
 def _short_repr(value: object) -> str:

@@ -42,6 +42,7 @@ def redirect_apps(cluster: Cluster) -> Iterator[Redirect]:
         redirects.add(redirect)
         yield redirect
     finally:
+        # Remember the threads that began during the block and still run.
         redirects.leftovers.update(set(threading.enumerate()) - threads)
         redirects.remove(redirect)
 

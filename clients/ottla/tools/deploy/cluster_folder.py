@@ -181,7 +181,7 @@ class ClusterFolder:
         settings = self.node_settings(plan)
         targets = _prometheus_targets(settings)
         password = self._read_secret(PASSWORD_FILE)
-        shared = {
+        shared_files = {
             f"{FILES}/{name}": file.read_bytes()
             for name, file in files_below(self.path / FILES).items()
         } | _environment_files(self.path / ENVIRONMENT)
@@ -194,29 +194,33 @@ class ClusterFolder:
             issuing.revoke(self._authority, [identity(revoked.node_id)], self._now)
         replace_file(self.path / PLAN, to_json(plan))
         self._issue_missing_certificates(plan, *plan.machines)
-        shared |= {name: (self._authority.path / name).read_bytes() for name in ("ca.pem", REVOKED)}
+        shared_files |= {
+            name: (self._authority.path / name).read_bytes() for name in ("ca.pem", REVOKED)
+        }
         history = self._record_change()
         for machine in plan.machines:
             self._certify_brokers(plan, machine)
             first_user = {PASSWORD: f"{password}\n".encode()} if machine.is_controller else {}
-            self._write_machine(plan, machine, settings[machine], shared | first_user, history)
-        current = {self.folder_of(machine) for machine in plan.machines}
+            self._write_machine(
+                plan, machine, settings[machine], shared_files | first_user, history
+            )
+        current_folders = {self.folder_of(machine) for machine in plan.machines}
         for manifest in [*self.path.glob(f"machines/*/{MANIFEST}")]:
-            if manifest.parent not in current:
+            if manifest.parent not in current_folders:
                 shutil.rmtree(manifest.parent)
-        self._write_clients(plan, password, shared["ca.pem"])
+        self._write_clients(plan, password, shared_files["ca.pem"])
         replace_file(self.path / _TARGETS_FILE, targets, 0o644)
 
     def check_retention(self, plan: Plan) -> None:
         """Raise ConfigError if settings.toml would make a node delete records it keeps today."""
-        written = {}
+        defaults_by_node = {}
         for file in self.path.glob(f"machines/*/{NODE_SETTINGS}"):
             with contextlib.suppress(ConfigError, ValueError):  # `install` refuses such a folder
                 settings = parse_toml(read_text_file(file))
-                written[settings.get("node.id")] = read_topic_defaults(settings)
+                defaults_by_node[settings.get("node.id")] = read_topic_defaults(settings)
         for machine, wanted in self.node_settings(plan).items():
-            current = written.get(machine.node_id)
-            earlier = written.values() if current is None else [current]
+            current = defaults_by_node.get(machine.node_id)
+            earlier = defaults_by_node.values() if current is None else [current]
             reasons = [
                 loss_by_defaults(defaults, read_topic_defaults(wanted)) for defaults in earlier
             ]
@@ -242,9 +246,10 @@ class ClusterFolder:
         )
 
     def node_settings(self, plan: Plan) -> dict[Machine, Settings]:
+        """Return the content of each machine's node.toml, from the plan and settings.toml."""
         shared, per_machine = self._read_settings()
-        known = [*(machine.node_id for machine in plan.machines), *plan.removed_ids]
-        if unknown := sorted(per_machine.keys() - map(str, known)):
+        known_ids = [*(machine.node_id for machine in plan.machines), *plan.removed_ids]
+        if unknown := sorted(per_machine.keys() - map(str, known_ids)):
             raise ConfigError(
                 f"{self.path / SETTINGS}: [machine.{unknown[0]}] names no node.id; "
                 f"{self.path / PLAN} lists them"
@@ -288,6 +293,7 @@ class ClusterFolder:
 
     def _issue_missing_certificates(self, plan: Plan, *machines: Machine) -> None:
         missing = [
+            # `identity` returns the name node-ID, by which nodes recognize each other.
             NodeNames(machine.node_id, (*map(identity, machine.broker_ids), machine.host))
             for machine in machines
             if self._authority.certificate(identity(machine.node_id)) is None
@@ -326,6 +332,7 @@ class ClusterFolder:
             self._authority.store(name, extended, authority.certificate)
 
     def _record_change(self) -> list[str]:
+        """Append a new random id to the history file, and return the history."""
         file = self.path / _HISTORY_FILE
         earlier = read_text_file(file).split() if file.exists() else []
         history = [*earlier, secrets.token_hex(8)][-_CHANGES_MAX:]
@@ -397,6 +404,7 @@ def _environment_files(file: Path | None) -> dict[str, bytes]:
     if file is None:
         return {ENVIRONMENT: b""}
     variables, files = parse_variables(read_text_file(file), str(file)), {}
+    # These variables have the path of a file, of which each machine needs a copy.
     for variable in NAMING_FILES:
         if (value := variables.get(variable)) and not Path(value).is_relative_to(CONFIG_FOLDER):
             name = f"{FILES}/{variable.lower()}"

@@ -85,6 +85,7 @@ def install(
             report(f"warning: {brokers} brokers need a core each, and this machine has {cores}.")
         drop_in = drop_in_text(preflight.SERVER_COMMAND, preflight.program_folders(), brokers)
         start_checksum = _startup_inputs_checksum(folder, drop_in)
+        # `invocation` is systemd's id of the service's current run, or None if it does not run.
         is_running = service.invocation() is not None
         keeps_running = is_running and _STARTED.exists() and _STARTED.read_bytes() == start_checksum
         if is_running and not keeps_running and Check.OK_TO_STOP not in ignored:
@@ -159,8 +160,11 @@ def _run_preflight_checks(
     folder: MachineFolder, installed: Manifest | None, ignored: Collection[Check]
 ) -> None:
     new, settings = folder.manifest, folder.settings
-    data = data_folders(settings, new.brokers)
-    if installed and (installed.cluster_id, installed.node_id) != (new.cluster_id, new.node_id):
+    data_paths = data_folders(settings, new.brokers)
+    if installed and (installed.cluster_id, installed.node_id) != (
+        new.cluster_id,
+        new.node_id,
+    ):
         raise ConfigError(
             f"this machine is node {installed.node_id} ({installed.host}) of cluster "
             f"{installed.cluster_id}, and the folder is for node {new.node_id} ({new.host}) of "
@@ -172,9 +176,11 @@ def _run_preflight_checks(
     faults: dict[Check, Callable[[], str | None]] = {
         Check.HOST: lambda: preflight.host_fault(new.host),
         Check.AGE: lambda: preflight.age_fault(new, installed),
-        Check.DISK: lambda: preflight.disk_fault(_used_folders(), data),
+        Check.DISK: lambda: preflight.disk_fault(_used_folders(), data_paths),
         Check.EDITS: lambda: _locally_edited_file_fault(new, installed),
-        Check.ARCHIVE: lambda: None if archive is None else preflight.archive_fault(archive, data),
+        Check.ARCHIVE: lambda: (
+            None if archive is None else preflight.archive_fault(archive, data_paths)
+        ),
         Check.MEMORY: lambda: preflight.memory_fault(settings, new.brokers, _memory_bytes()),
         Check.PORTS: lambda: preflight.ports_fault(settings, installed_broker_count, new.brokers),
     }
@@ -184,7 +190,7 @@ def _run_preflight_checks(
     if fault := (
         preflight.server_fault()
         or preflight.certificate_fault(new, int(time.time() * 1000))
-        or preflight.data_fault(data, new)
+        or preflight.data_fault(data_paths, new)
         or preflight.replicas_fault(log_folders(settings), new)
         or preflight.program_fault(preflight.program_folders())
     ):
@@ -204,8 +210,11 @@ def _used_folders() -> list[Path]:
 def _locally_edited_file_fault(new: Manifest, installed: Manifest | None) -> str | None:
     """Return an error message if an installed file was edited on this machine, or else None."""
     for name, file in _install_paths(new.checksums).items():
-        known = (new.checksums[name], installed.checksums.get(name) if installed else None)
-        if file.exists() and checksum(file.read_bytes()) not in known:
+        unedited_checksums = (
+            new.checksums[name],
+            installed.checksums.get(name) if installed else None,
+        )
+        if file.exists() and checksum(file.read_bytes()) not in unedited_checksums:
             return (
                 f"{file} was edited on this machine, and would be overwritten; make the change in "
                 "the cluster's folder, or with 'systemctl edit ottla'"
@@ -229,6 +238,7 @@ def _startup_inputs_checksum(folder: MachineFolder, drop_in: str) -> bytes:
 
 
 def _service_user() -> pwd.struct_passwd:
+    """Return the service's user. A missing user is created, with `USER_ID` if that is unused."""
     with contextlib.suppress(KeyError):
         return pwd.getpwnam(USER)
     uid_options, group_option = [f"--uid={USER_ID}"], "--user-group"
@@ -377,6 +387,7 @@ def _verify_installation(
 def _wait_until_ready(folder: MachineFolder, seconds: float, report: Report) -> None:
     node, settings = f"Node {folder.manifest.node_id}", folder.settings
     brokers = folder.manifest.brokers
+    # `wait_for` returns why a health route fails, or an empty text on success.
     is_serving = not service.wait_for("serving", settings, 0, report)
     if not is_serving and (absent := service.absent_controllers(settings)):
         report(

@@ -143,6 +143,10 @@ def checksum(data: bytes) -> str:
 
 
 def to_json(value: Any) -> bytes:
+    """Encode a manifest or a plan.
+
+    `brokers` is omitted if it is 1, so that the file can keep version 1.
+    """
     fields = asdict(value, dict_factory=lambda pairs: dict(p for p in pairs if p != ("brokers", 1)))
     has_brokers = any("brokers" in entry for entry in (fields, *fields.get("machines", ())))
     version = VERSION if has_brokers else 1

@@ -107,6 +107,7 @@ class Plan:
         return [machine for machine in self.machines if machine.is_controller]
 
     def address(self, host: str, port_distance: int = 0) -> Address:
+        """Return the host's address, with a port that is `port_distance` above the client port."""
         return Address(host, self.port + port_distance)
 
     def find(self, host: str) -> Machine | None:
@@ -115,8 +116,8 @@ class Plan:
     def machine(self, host: str) -> Machine:
         if match := self.find(host):
             return match
-        known = ", ".join(machine.host for machine in self.machines)
-        raise ConfigError(f"{host} is not a machine of this cluster, which has {known}")
+        host_names = ", ".join(machine.host for machine in self.machines)
+        raise ConfigError(f"{host} is not a machine of this cluster, which has {host_names}")
 
     def with_added(
         self,
@@ -136,19 +137,19 @@ class Plan:
         if len(racks) != len(hosts) and (racks or any(machine.rack for machine in self.machines)):
             raise ConfigError("give --rack once for each host, in the order of the hosts")
         machines = list(self.machines)
-        reserved = [*self.removed_ids, *(_node_id_in_host_name(host) or 0 for host in hosts)]
+        reserved_ids = [*self.removed_ids, *(_node_id_in_host_name(host) or 0 for host in hosts)]
         for index, host in enumerate(hosts):
-            if known := self.find(host):
-                if brokers and brokers[index] != known.brokers:
+            if existing := self.find(host):
+                if brokers and brokers[index] != existing.brokers:
                     raise ConfigError(
                         f"{host} is a machine of this cluster already; 'ottla deploy resize' "
                         "changes its number of brokers"
                     )
                 continue
-            taken = [machine.node_id for machine in machines]
+            used_ids = [machine.node_id for machine in machines]
             node_id = _node_id_in_host_name(host)
-            if node_id is None or node_id in taken:
-                node_id = max(*taken, *reserved, 0) + 1
+            if node_id is None or node_id in used_ids:
+                node_id = max(*used_ids, *reserved_ids, 0) + 1
             _check_host_name(host, node_id)
             rack = racks[index] if racks else None
             count = brokers[index] if brokers else self._common_broker_count()
@@ -339,6 +340,7 @@ def archive_folder(settings: Settings) -> Path | None:
 
 
 def written_folders(settings: Settings) -> list[Path]:
+    """Return the folders that a node writes to: its data folders, and the archive's folder."""
     return [*data_folders(settings), *filter(None, [archive_folder(settings)])]
 
 

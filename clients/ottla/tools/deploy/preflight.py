@@ -134,6 +134,7 @@ def replicas_fault(logs: Iterable[Path], manifest: Manifest) -> str | None:
 
 
 def memory_fault(settings: Settings, brokers: int, machine_bytes: int) -> str | None:
+    """Check that the machine has enough memory for all its brokers, if it runs several."""
     limit_bytes = parse_size(str(settings.get("ottla.memory.limit.bytes", 0)))
     broker_bytes = limit_bytes or _BROKER_BYTES_MIN
     usable_bytes = machine_bytes * MEMORY_PERCENT // 100
@@ -221,14 +222,14 @@ def server_fault() -> str | None:
 
 def program_folders() -> list[Path]:
     """Return the outermost folders that the server's Python reads, and the links to them."""
-    named = [*map(Path, (sys.prefix, sys.base_prefix, *sys.path[1:]))]
+    candidates = [*map(Path, (sys.prefix, sys.base_prefix, *sys.path[1:]))]
     link = Path(sys.executable)
     for _ in range(_SYMLINK_DEPTH_MAX):
-        named.append(link.parent)
+        candidates.append(link.parent)
         if not link.is_symlink():
             break
         link = Path(os.path.normpath(link.parent / link.readlink()))
-    present = [path for path in named if path.is_absolute() and path.is_dir()]
+    present = [path for path in candidates if path.is_absolute() and path.is_dir()]
     folders = {*present, *(path.resolve() for path in present)}
     return sorted(path for path in folders if folders.isdisjoint(path.parents))
 
@@ -236,6 +237,7 @@ def program_folders() -> list[Path]:
 def program_fault(folders: Iterable[Path]) -> str | None:
     """Check that the service's user can enter the folders in which Ottla is installed."""
     for folder in folders:
+        # A folder that systemd hides is bind-mounted, so the modes of its parents do not matter.
         for path in [folder] if is_hidden(folder) else [folder, *folder.parents]:
             if not path.stat().st_mode & stat.S_IXOTH:
                 return (

@@ -5,6 +5,9 @@ The input is `ClusterFacts`, which holds what a client could read from the clust
 becomes a `Finding`: a problem with the steps that fix it. A *hint* is a finding that is only
 advice, and does not make the cluster unhealthy. If a broker does not report a setting, as in
 another release or in Apache Kafka, that setting is not checked.
+
+In the facts, `places` has each broker's host and rack, and `nodes` is empty unless `ottla up` runs
+the cluster. `UNCLEAN` is the setting unclean.leader.election.enable.
 """
 
 from __future__ import annotations
@@ -49,16 +52,16 @@ def _check_setting(
     files. `before` are steps that must come first. `value` is the correct value, and is passed only
     for a setting that can also be set at run time.
     """
-    brokers: dict[str, list[int]] = {}
+    brokers_by_value: dict[str, list[int]] = {}
     for broker_id, settings in facts.settings.items():
         if name in settings and is_wrong(settings[name]):
-            brokers.setdefault(settings[name], []).append(broker_id)
-    for wrong, ids in brokers.items():
+            brokers_by_value.setdefault(settings[name], []).append(broker_id)
+    for wrong_value, ids in brokers_by_value.items():
         if value and name in facts.run_time_defaults:
             step = command_step("run {}", "config", "set", f"{name}={value}", "--all-brokers")
         else:
             step = _change_settings_step(change, ids)
-        problem = f"{name} is {wrong or 'not set'} on {_brokers_text(ids)}, so {effect}"
+        problem = f"{name} is {wrong_value or 'not set'} on {_brokers_text(ids)}, so {effect}"
         yield Finding.with_steps(FindingKind.UNSAFE_SETTING, problem, *before, step)
 
 
@@ -98,10 +101,12 @@ def _topics_text(names: Collection[str]) -> str:
 
 
 def _check_machines(facts: ClusterFacts) -> Iterator[Finding]:
+    """Check that brokers and controllers are spread over enough machines, and run on Linux."""
     count = len({machine_of(place.host) for place in facts.places.values()})
     stopped = {replica for partition in facts.partitions for replica in partition.replicas} - {
         *facts.places
     }
+    # The host of a stopped broker is unknown, so it counts as a machine of its own.
     if count + len(stopped) < _REPLICAS_MIN:
         where = "one machine" if count == 1 else f"{count} machines"
         add = manual_step(Action.ADD_BROKER, "run brokers on three or more")
@@ -161,16 +166,18 @@ def _check_replicas(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _check_min_isr(facts: ClusterFacts) -> Iterator[Finding]:
-    known = [partition for partition in facts.partitions if partition.topic in facts.topic_settings]
+    with_settings = [
+        partition for partition in facts.partitions if partition.topic in facts.topic_settings
+    ]
     if names := {
         partition.topic
-        for partition in known
+        for partition in with_settings
         if partition.min_insync_replicas == 1 < len(partition.replicas)
     }:
         # Skip topics with fewer than three replicas in sync. With min.insync.replicas=2, the next
         # restart of a broker would block their writes.
         topics_with_small_isr = {
-            partition.topic for partition in known if len(partition.isr) < _REPLICAS_MIN
+            partition.topic for partition in with_settings if len(partition.isr) < _REPLICAS_MIN
         }
         problem = "min.insync.replicas=1, so an acknowledged record may be on only one disk"
         wait = manual_step(Action.WAIT, "raise it once each partition has three in-sync replicas")
@@ -182,7 +189,7 @@ def _check_min_isr(facts: ClusterFacts) -> Iterator[Finding]:
         )
     changes = {
         partition.topic: f"{_MIN_ISR}={len(partition.replicas) - 1}"
-        for partition in known
+        for partition in with_settings
         if partition.min_insync_replicas >= len(partition.replicas) > 2
     }
     if changes:
@@ -383,18 +390,18 @@ def with_checklist(diagnosis: Diagnosis, facts: ClusterFacts, *, is_production: 
         return diagnosis
     findings = [*diagnosis.findings]
     hints = [hint for hint in diagnosis.hints if hint.check is None]
-    required = findings if is_production else hints
+    required_list = findings if is_production else hints
     checks = CHECKS if is_production else _applicable_checks(facts)
     for check in checks:
         unmet = (replace(finding, check=check.name) for finding in check.find(facts))
-        (required if check.is_required else hints).extend(unmet)
+        (required_list if check.is_required else hints).extend(unmet)
     if facts.unread and checks == CHECKS:
         problem = f"the checklist is not checked for {', '.join(facts.unread)}"
         step = manual_step(
             Action.INVESTIGATE,
             "it needs Ottla 0.4, and Describe and DescribeConfigs on the cluster and all topics",
         )
-        required.append(Finding.with_steps(FindingKind.CHECKLIST_UNCHECKED, problem, step))
+        required_list.append(Finding.with_steps(FindingKind.CHECKLIST_UNCHECKED, problem, step))
     return Diagnosis(findings, hints)
 
 

@@ -85,7 +85,8 @@ def report_of_node(
             (result,) = connection.request(
                 ApiKey.DESCRIBE_CONFIGS, DescribeConfigsRequest([resource]), DescribeConfigsResponse
             ).results
-        if result.error_code != ErrorCode.INVALID_REQUEST:  # the broker knows no such node
+        # INVALID_REQUEST means that the broker knows no such node.
+        if result.error_code != ErrorCode.INVALID_REQUEST:
             check_code(result.error_code, f"node {node_id}", result.error_message)
         text = next(
             (entry.value for entry in result.configs if entry.name == PROBLEMS_SETTING), None

@@ -57,10 +57,10 @@ def restart(
     `timeout_seconds` limits the wait for each node. `force` skips the check of the other nodes.
     `on_delay` receives the reasons why a started node is slow to become ready.
     """
-    chosen = [node.node_id for node in cluster.plan.nodes] if node_id is None else [node_id]
+    chosen_ids = [node.node_id for node in cluster.plan.nodes] if node_id is None else [node_id]
     result = Restarted()
-    stopped = [chosen_id for chosen_id in chosen if cluster.process(chosen_id) is None]
-    remaining = [chosen_id for chosen_id in chosen if chosen_id not in stopped]
+    stopped = [chosen_id for chosen_id in chosen_ids if cluster.process(chosen_id) is None]
+    remaining = [chosen_id for chosen_id in chosen_ids if chosen_id not in stopped]
     if lost := sorted({*stopped} & {*lost_voters(cluster)}):
         raise OttlaError(
             f"the metadata folder of node {lost[0]} is missing; put it back, or run 'ottla up "
@@ -108,6 +108,7 @@ def _next_node_to_restart(cluster: LocalCluster, remaining: Sequence[int], *, fo
     """
     deadline = time.monotonic() + HEALTHY_SECONDS_MAX
     while not force:
+        # `cluster.reasons` returns why a node is not ready, or an empty list if it is.
         unready = {
             node.node_id: reasons
             for node in cluster.plan.nodes

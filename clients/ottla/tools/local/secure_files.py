@@ -14,6 +14,8 @@
 
 Only the owner can read them. Client settings contain the password, and are rewritten at every
 start, since the ports may have changed.
+
+The parameter `authority` is the path of the certificate authority's file, ca.pem.
 """
 
 from __future__ import annotations
