@@ -84,8 +84,8 @@ class ClusterTime:
         """Apply the advanced time to the logs of all nodes, including nodes that missed a jump."""
         idle_rounds = 0
         for _ in range(_LOG_AGEING_ROUNDS_MAX if self._jumps else 0):
-            # Each node returns whether it has compacted a log, and whether a log still waits for
-            # that.
+            # Each node returns whether it has compacted a log, and whether expired tombstones wait
+            # for other replicas.
             results = [*filter(None, self._control.call_all("age_logs").values())]
             idle_rounds = 0 if any(compacted for compacted, _ in results) else idle_rounds + 1
             if idle_rounds == _IDLE_ROUNDS_MAX or not any(waits for _, waits in results):
