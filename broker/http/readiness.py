@@ -132,7 +132,7 @@ class Readiness:
 def broker_not_ready_reasons(
     status: BrokerStatus, state: ClusterState, broker_id: int
 ) -> Iterator[str]:
-    """Return why a broker is not ready."""
+    """Yield each reason why a broker is not ready."""
     if not status.registered.is_set():
         yield "the broker is not registered with a controller"
         return
@@ -170,7 +170,7 @@ def _can_catch_up(partition: PartitionMetadata, broker_id: int) -> bool:
 
 
 def controller_not_ready_reasons(quorum: QuorumStatus) -> Iterator[str]:
-    """Return why a controller is not ready."""
+    """Yield each reason why a controller is not ready."""
     if not quorum.is_voter:
         yield "the controller is not a voter of the quorum"
     if quorum.leader_id is None:
@@ -197,10 +197,10 @@ def health_routes(readiness: Readiness) -> Mapping[str, Route]:
     async def ready(_: HttpRequest) -> HttpResponse:
         reasons = readiness.reasons()
         problems = [problem.as_json() for problem in readiness.problems()]
-        more = {"problems": problems} if problems else {}
+        problem_fields = {"problems": problems} if problems else {}
         if reasons:
-            return json_response(503, {"status": "not ready", "reasons": reasons, **more})
-        return json_response(200, {"status": "ready", **more})
+            return json_response(503, {"status": "not ready", "reasons": reasons, **problem_fields})
+        return json_response(200, {"status": "ready", **problem_fields})
 
     async def serving(request: HttpRequest) -> HttpResponse:
         after_ready = "after=ready" in request.query.split("&")
@@ -228,6 +228,7 @@ class ProblemLog:
 
     def __init__(self, has_formed: Callable[[], bool] = lambda: True) -> None:
         self._has_formed = has_formed
+        # The kinds that are normal while the quorum forms, and are only warnings until then.
         self._expected_kinds = (
             set() if has_formed() else {ProblemKind.NO_QUORUM, ProblemKind.NOT_A_VOTER}
         )
@@ -240,6 +241,7 @@ class ProblemLog:
             self.update(problems(), clock.now_ms())
 
     def update(self, problems: Sequence[Problem], now_ms: int) -> None:
+        """Log the problems that are new or due again, and the kinds that have ended."""
         if self._has_formed() and self._expected_kinds.isdisjoint(
             problem.kind for problem in problems
         ):
@@ -247,12 +249,16 @@ class ProblemLog:
         for kind in self._logged_ms.keys() - {problem.kind for problem in problems}:
             del self._logged_ms[kind]
             logger.info("the problem %s has ended", kind.value)
-        recent = {kind for kind, at_ms in self._logged_ms.items() if now_ms - at_ms < LOG_REPEAT_MS}
-        before = self._counts
+        recently_logged = {
+            kind for kind, at_ms in self._logged_ms.items() if now_ms - at_ms < LOG_REPEAT_MS
+        }
+        previous_counts = self._counts
         self._counts = Counter(problem.kind for problem in problems)
-        recent -= set(self._counts - before)  # always log a further problem of the same kind
+        recently_logged -= set(
+            self._counts - previous_counts
+        )  # always log a further problem of the same kind
         for problem in problems:
-            if problem.kind not in recent:
+            if problem.kind not in recently_logged:
                 self._logged_ms[problem.kind] = now_ms
                 is_warning = problem.is_warning or problem.kind in self._expected_kinds
                 level = logging.WARNING if is_warning else logging.ERROR

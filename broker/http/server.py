@@ -96,15 +96,16 @@ class HttpServer:
             hosts = await hosts_of_listener(
                 self._host, self.port, ipv6_loopback=self._ipv6_loopback
             )
-            bound = await asyncio.get_running_loop().create_server(
+            bound_server = await asyncio.get_running_loop().create_server(
                 asyncio.Protocol, hosts, self.port, start_serving=False
             )
         except OSError as error:
             raise ConfigError(bind_fault(self._host, self.port, error, "http.listener")) from error
+        # asyncio only binds the sockets. This class accepts connections on duplicates of them.
         self._sockets = [
-            socket.socket(fileno=os.dup(listening.fileno())) for listening in bound.sockets
+            socket.socket(fileno=os.dup(listening.fileno())) for listening in bound_server.sockets
         ]
-        bound.close()
+        bound_server.close()
         try:
             for listening in self._sockets:
                 listening.setblocking(False)
@@ -140,6 +141,7 @@ class HttpServer:
                 await asyncio.sleep(_ACCEPT_RETRY_SECONDS)
                 continue
             address, count = str(peer[0]), len(self._slots)
+            # If file descriptors are short, only CONNECTIONS_MAX connections are allowed.
             is_full = count >= self._connections_max() or (
                 count >= CONNECTIONS_MAX and Descriptors().shortage() is not None
             )
@@ -161,13 +163,13 @@ class HttpServer:
                 undo.callback(client.close)
                 client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 try:
-                    connections = await self._load_connection_server()
+                    connection_server = await self._load_connection_server()
                 except FilesReplaced as error:
                     _refuse(client, str(error))
                     return
                 tls = await self._detect_tls(client)
                 undo.pop_all()
-            await connections.serve(client, tls, slot)
+            await connection_server.serve(client, tls, slot)
         except OSError as error:  # also time-outs and failed handshakes
             logger.debug("an HTTP connection ended: %s", error)
         except Exception:
@@ -216,6 +218,7 @@ class HttpServer:
 
 
 def _refuse(client: socket.socket, reason: str) -> None:
+    """Send a 503 response with `reason`, and close the socket."""
     text = f"{reason}\n"
     head = (
         "HTTP/1.1 503 Service Unavailable\r\ncontent-type: text/plain; charset=utf-8\r\n"

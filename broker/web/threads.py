@@ -32,6 +32,7 @@ class FairThreadPool:
             self._start_waiting()
 
     def _start_waiting(self) -> None:
+        """Start one piece of work for each owner that may run more. The caller holds the lock."""
         for owner in [*self._waiting]:
             if self._running.allows(owner):
                 queue = self._waiting.pop(owner)

@@ -80,6 +80,7 @@ class UserRequest:
         return NodeCluster(self.options)
 
     def pause(self, seconds: float) -> None:
+        """Sleep for `seconds`. Raises `Cancelled` if the request is cancelled meanwhile."""
         self.node.wait((), seconds)
 
     def may(
@@ -175,11 +176,14 @@ class UserRequest:
         return self.node.call(messages.DescribeLogs(ranges, details))
 
     def logs_of(self, partitions: Iterable[TopicPartition]) -> LogFacts:
-        wanted: dict[str, range] = {}
+        """Return the offsets and sizes of these partitions, and of those between them."""
+        index_ranges: dict[str, range] = {}
         for name, index in partitions:
-            known = wanted.get(name, range(index, index + 1))
-            wanted[name] = range(min(known.start, index), max(known.stop, index + 1))
-        return self.logs(wanted)
+            range_so_far = index_ranges.get(name, range(index, index + 1))
+            index_ranges[name] = range(
+                min(range_so_far.start, index), max(range_so_far.stop, index + 1)
+            )
+        return self.logs(index_ranges)
 
     def _clear_cache_if_stale(self) -> None:
         if self._metadata_offset != self.node.metadata_offset:
@@ -204,6 +208,7 @@ class UserRequestPool:
 
     @contextlib.contextmanager
     def borrow(self, exchange: Exchange) -> Iterator[UserRequest]:
+        """Yield an idle client of the request's user, or a new one, and keep it afterwards."""
         request = exchange.request
         key = (request.principal, request.groups, request.host)
         with self._lock:
@@ -212,9 +217,9 @@ class UserRequestPool:
                 or self._idle_count > IDLE_CLIENTS_MAX
             ):
                 self._metadata_offset, self._idle, self._idle_count = request.metadata_offset, {}, 0
-            kept = self._idle[key].pop() if self._idle.get(key) else None
-            self._idle_count -= kept is not None
-        user = kept or UserRequest(exchange, self._client_id)
+            idle_user = self._idle[key].pop() if self._idle.get(key) else None
+            self._idle_count -= idle_user is not None
+        user = idle_user or UserRequest(exchange, self._client_id)
         user.reuse_for(exchange)
         yield user
         with self._lock:

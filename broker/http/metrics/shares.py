@@ -59,26 +59,35 @@ def delivery_families(
     topic) pairs, the pairs that are being fetched get series first.
 
     `loaded` is None until the first ShareFetch.
+
+    `left_out` counts the series that the cap omits.
     """
-    locked: Counter[tuple[str, str]] = Counter()
+    locked_counts: Counter[tuple[str, str]] = Counter()
     for group_id, partitions in [*loaded.by_group.items()] if loaded else ():
         for partition in [*partitions.values()]:
             if partition.machine is not None:
-                locked[group_id, partition.replica.topic] += partition.machine.locked_records()
+                locked_counts[group_id, partition.replica.topic] += (
+                    partition.machine.locked_records()
+                )
             yield None  # one partition may have thousands of ranges
     counts = loaded.counts if loaded else {}
-    pairs = [*islice((pair for pair in locked if pair in counts), GROUP_TOPICS_MAX)]
-    pairs += islice((pair for pair in counts if pair not in locked), GROUP_TOPICS_MAX - len(pairs))
+    pairs = [*islice((pair for pair in locked_counts if pair in counts), GROUP_TOPICS_MAX)]
+    pairs += islice(
+        (pair for pair in counts if pair not in locked_counts), GROUP_TOPICS_MAX - len(pairs)
+    )
     left_out.note("share_deliveries", len(counts) - len(pairs))
-    shown = {pair: counts[pair] for pair in pairs}
+    counts_by_pair = {pair: counts[pair] for pair in pairs}
     yield HighCardinalityFamily(
         GaugeMetricFamily("ottla_share_in_flight_records", "Records that are locked for a member."),
-        ((_labels(pair), locked[pair]) for pair in shown),
+        ((_labels(pair), locked_counts[pair]) for pair in counts_by_pair),
     )
     for field, name, documentation in _COUNTERS:
         yield HighCardinalityFamily(
             CounterMetricFamily(name, documentation),
-            [(_labels(pair), getattr(pair_counts, field)) for pair, pair_counts in shown.items()],
+            [
+                (_labels(pair), getattr(pair_counts, field))
+                for pair, pair_counts in counts_by_pair.items()
+            ],
         )
 
 
@@ -90,8 +99,8 @@ def share_lag_families(
 ) -> Iterator[Family | None]:
     """Yield the lag metrics, with a series for each group and topic, up to GROUP_TOPICS_MAX."""
     lags: dict[tuple[str, str], int] = {}
-    unknown: Counter[tuple[str, str]] = Counter()
-    omitted: set[tuple[str, str]] = set()
+    unknown_counts: Counter[tuple[str, str]] = Counter()
+    omitted_pairs: set[tuple[str, str]] = set()
     for machine in machines:
         for key in [*machine.states]:
             yield None
@@ -100,15 +109,15 @@ def share_lag_families(
                 continue  # the state of a deleted topic stays for some minutes
             pair = (key.group_id, topic.name)
             if pair not in lags and len(lags) >= GROUP_TOPICS_MAX:
-                omitted.add(pair)
+                omitted_pairs.add(pair)
                 continue
             bounds = bounds_of(topic.name, key.index)
             lags.setdefault(pair, 0)
             if bounds is None or state.start_offset is None:
-                unknown[pair] += 1
+                unknown_counts[pair] += 1
             else:
                 lags[pair] += state.lag(*bounds)
-    left_out.note("share_lags", len(omitted))
+    left_out.note("share_lags", len(omitted_pairs))
     yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_share_lag_records",
@@ -122,7 +131,7 @@ def share_lag_families(
             "Partitions that the lag leaves out, because their end or the group's start offset is "
             "not known yet.",
         ),
-        ((_labels(pair), unknown[pair]) for pair in lags),
+        ((_labels(pair), unknown_counts[pair]) for pair in lags),
     )
 
 

@@ -3,6 +3,8 @@
 tools/local/health.py collects the same kind of facts for `ottla doctor`. Here they come from this
 broker's metadata and from a `Snapshot` of *pulses*: each broker's report of its counters, disks and
 problems. A broker is *silent* if it is unfenced but did not send its pulse.
+
+`paced` iterates over its argument, and lets the event loop run during a long loop.
 """
 
 from __future__ import annotations
@@ -38,6 +40,7 @@ A user who may not see every topic gets only the kind of any other problem, with
 def broker_rows(
     state: ClusterState, snapshot: Snapshot | None, addresses: Mapping[int, str]
 ) -> dict[int, BrokerRow]:
+    """Return a row with the state of each broker, by broker id. Its counts are still 0."""
     rows = {}
     for broker_id, broker in sorted(state.brokers.items()):
         if broker.fenced:
@@ -72,11 +75,11 @@ def metadata_facts(
     auto_join: bool,
 ) -> ClusterFacts:
     """Return what the broker `node_id` knows about the brokers and about `topics`."""
-    partitions, targets, unclean, eligible = [], {}, {}, {}
+    partitions, targets, topic_settings, eligible_leaders = [], {}, {}, {}
     for topic in topics:
         min_insync_replicas = state.min_insync_replicas(topic.name)
         if state.unclean_election_allowed(topic.name):
-            unclean[topic.name] = {UNCLEAN: "true"}
+            topic_settings[topic.name] = {UNCLEAN: "true"}
         for partition in paced(topic.partitions):
             partition_fields = (
                 topic.name,
@@ -89,12 +92,12 @@ def metadata_facts(
                 PartitionState(*partition_fields, min_insync_replicas, partition.adding_replicas)
             )
             if partition.leader_id is None:
-                eligible[topic.name, partition.index] = frozenset(
+                eligible_leaders[topic.name, partition.index] = frozenset(
                     (*partition.elr, *partition.last_known_elr)
                 )
             if partition.is_reassigning:
                 targets[topic.name, partition.index] = partition.target_replicas
-    members = {i: row for i, row in rows.items() if row.state != "fenced"}
+    unfenced_rows = {i: row for i, row in rows.items() if row.state != "fenced"}
     settings = {broker_id: {DRAINED.name: "true"} for broker_id in drained_brokers(state)}
     settings.setdefault(node_id, {})[AUTO_JOIN] = str(auto_join).lower()
     no_response_reason = f"broker {node_id} gets no response from it"
@@ -104,19 +107,19 @@ def metadata_facts(
                 row.address,
                 broker_id,
                 no_response_reason if row.state == "silent" else None,
-                brokers_seen=frozenset(members),
+                brokers_seen=frozenset(unfenced_rows),
                 controller_id=controller_id,
             )
-            for broker_id, row in members.items()
+            for broker_id, row in unfenced_rows.items()
         ],
         partitions=partitions,
-        places={i: BrokerPlace(_host(row.address), row.rack) for i, row in members.items()},
+        places={i: BrokerPlace(_host(row.address), row.rack) for i, row in unfenced_rows.items()},
         settings=settings,
-        topic_settings=unclean,
+        topic_settings=topic_settings,
         targets=targets,
-        eligible=eligible,
+        eligible=eligible_leaders,
         has_goals=finalized_level(state) >= Level.GOALS,
-        fenced_brokers={i: row.address for i, row in rows.items() if i not in members},
+        fenced_brokers={i: row.address for i, row in rows.items() if i not in unfenced_rows},
     )
 
 
@@ -128,6 +131,7 @@ def add_node_reports(
     facts: ClusterFacts, snapshot: Snapshot, *, visible: VisibleTopics | None
 ) -> ClusterFacts:
     """Add what the nodes have reported. `visible` is None if the user may see every topic."""
+    # `facts.unseen` lists the parts of the cluster that could not be checked.
     unchecked_parts, silent_voters, voters = [*facts.unseen], [], {}
     reports = {
         broker_id: pulse.problems if pulse.HasField("problems") else None

@@ -79,6 +79,7 @@ class ClusterSampler:
         return self._latest
 
     async def run(self) -> None:
+        """Poll the brokers while `latest` is being called, and drop the data when it is not."""
         while True:
             await self._is_requested.wait()
             while time.monotonic() - self._last_request_seconds < IDLE_TIMEOUT_SECONDS:
@@ -98,12 +99,14 @@ class ClusterSampler:
             query_all_brokers(self._gateway, self._gateway.pulse), self._describe_quorum()
         )
         pulses = {broker_id: pulse for broker_id, pulse in responses.items() if pulse is not None}
-        earlier = self._latest
+        previous = self._latest
         snapshot = await Work(partial(_build_snapshot, taken_seconds, pulses, [*responses], quorum))
-        if earlier is not None:
+        if previous is not None:
             lag = sum(sum(topics.values()) for topics in snapshot.lags.values())
-            seconds = snapshot.taken_seconds - earlier.taken_seconds
-            self.samples.append(sample_between(earlier.pulses, pulses, seconds, taken_seconds, lag))
+            seconds = snapshot.taken_seconds - previous.taken_seconds
+            self.samples.append(
+                sample_between(previous.pulses, pulses, seconds, taken_seconds, lag)
+            )
         self._latest = snapshot
         self._has_snapshot.set()
 

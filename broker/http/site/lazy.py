@@ -40,7 +40,11 @@ logger = logging.getLogger(__name__)
 
 
 class LazySite:
-    """Implements `broker.http.routes.Site`."""
+    """Implements `broker.http.routes.Site`.
+
+    `_exposure` has the conditions under which the site is served. If the site is not served at all,
+    `_exposure.closed` is the reason.
+    """
 
     def __init__(self, settings: NodeSettings) -> None:
         self._settings = settings

@@ -2,6 +2,9 @@
 
 A user needs the right to read a schema's subject. `Schemas` is this process's copy of the registry,
 which `catch_up` updates from the node.
+
+`schemas.place` is how far the copy has read the schemas topic, as (log id, next offset). The log id
+is empty if there is no such topic.
 """
 
 from __future__ import annotations
@@ -52,6 +55,7 @@ class UserSchemas(SchemaSource):
         return is_whole
 
     def readable(self, versions: Sequence[Version]) -> Version | None:
+        """Return the first of `versions` that the user may read, or None."""
         subjects = [version.subject for version in versions]
         if self._user.may(Operation.READ, ResourceType.TOPIC, self._topic):
             return versions[0]
@@ -94,6 +98,7 @@ def version_to_produce(
     serializer.
     """
     require_schemas_loaded(user, schemas)
+    # The prefix ":.:" names the registry's default context.
     subject = subject.removeprefix(":.:")
     with schemas.state() as state:
         subject = state.alias_target(subject) or subject
@@ -112,6 +117,7 @@ def _loaded_version(schemas: Schemas, subject: str, number: int | None) -> Versi
 
 
 def encoder_for(user: UserRequest, schemas: Schemas, subject: str, number: int | None) -> Encoder:
+    """Return the encoder for version `number` of a subject, or for the latest if it is None."""
     version = version_to_produce(user, schemas, subject, number)
     subject = version.subject
     try:

@@ -114,27 +114,30 @@ class Writer:
         if idempotency_key is not None:
             seed = _fingerprint(user.principal, idempotency_key, records)
         batches = _split_into_batches(topic, records, seed)
-        waiting = {index: deque(partition_batches) for index, partition_batches in batches.items()}
+        unsent_batches = {
+            index: deque(partition_batches) for index, partition_batches in batches.items()
+        }
         errors: list[OttlaError] = []
 
         def attempt() -> None:
-            while waiting:
+            while unsent_batches:
                 next_batches = {
-                    index: partition_batches[0] for index, partition_batches in waiting.items()
+                    index: partition_batches[0]
+                    for index, partition_batches in unsent_batches.items()
                 }
                 for index, batch in next_batches.items():
                     self._encode_batch((topic.topic_id, index), batch, seed)
                 failures = _send(user.cluster, topic, next_batches)
                 for index, batch in next_batches.items():
                     if batch.base_offset is not None:
-                        waiting[index].popleft()
+                        unsent_batches[index].popleft()
                         if seed is None:
                             self._release_producer_id((topic.topic_id, index), batch)
                     elif not _is_retriable(user.cluster, failures[index]):
                         errors.append(failures.pop(index))
-                        waiting[index].clear()
-                    if not waiting[index]:
-                        del waiting[index]
+                        unsent_batches[index].clear()
+                    if not unsent_batches[index]:
+                        del unsent_batches[index]
                 if failures:
                     user.cluster.stale = True
                     raise next(iter(failures.values()))
@@ -155,6 +158,11 @@ class Writer:
         return [places[number] for number in range(len(records))]
 
     def _encode_batch(self, key: tuple[Uuid, int], batch: _Batch, seed: bytes | None) -> None:
+        """Assign a producer id and encode the batch, unless an earlier attempt has done that.
+
+        `key` is (topic id, partition index). `seed` is the hash of a request with an idempotency
+        key, or None.
+        """
         if batch.data is not None:
             return
         if seed is None:
@@ -170,6 +178,7 @@ class Writer:
         )
 
     def _acquire_producer_id(self, key: tuple[Uuid, int]) -> tuple[int, int]:
+        """Return an idle or a new producer id for a partition, with its next sequence number."""
         with self._lock:
             idle_ids = self._idle_producer_ids.get(key)
             if not idle_ids:
@@ -180,6 +189,7 @@ class Writer:
             return idle_ids.pop()
 
     def _release_producer_id(self, key: tuple[Uuid, int], batch: _Batch) -> None:
+        """Return the producer id of a stored batch to the pool, for the partition's next batch."""
         sequence = batch.sequence + batch.builder.count
         with self._lock:
             if sequence < 1 << 30:
@@ -215,9 +225,9 @@ def _split_into_batches(
     `seed` is the hash of a request with an idempotency key. With it, the same records always give
     the same batches.
     """
-    count = len(topic.partitions)
+    partition_count = len(topic.partitions)
     if seed is not None:
-        keyless_partition = int.from_bytes(seed[-8:]) % count
+        keyless_partition = int.from_bytes(seed[-8:]) % partition_count
     else:
         choices = random.choices(topic.partitions, k=4)
         keyless_partition = next(
@@ -230,14 +240,17 @@ def _split_into_batches(
             raise Problem(413, f"the key of record {number} exceeds {KEY_BYTES_MAX} bytes")
         if record.partition is not None:
             index = record.partition
-            if index >= count:
+            if index >= partition_count:
                 code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
                 raise ProtocolError(
-                    code, f"topic '{topic.name}' has partitions 0 to {count - 1}, not {index}"
+                    code,
+                    f"topic '{topic.name}' has partitions 0 to {partition_count - 1}, not {index}",
                 )
         else:
             index = (
-                keyless_partition if record.key is None else partition_for_key(record.key, count)
+                keyless_partition
+                if record.key is None
+                else partition_for_key(record.key, partition_count)
             )
         partition_batches, size_bytes = batches.setdefault(index, []), record.size_bytes
         if not partition_batches or partition_batches[-1].size_bytes + size_bytes > BATCH_BYTES:
@@ -257,8 +270,8 @@ def _send(
     """
     if cluster.stale:
         cluster.refresh([topic.name])
-    known = cluster.topics.get(topic.name)
-    if known is None or known.topic_id != topic.topic_id:
+    current_topic = cluster.topics.get(topic.name)
+    if current_topic is None or current_topic.topic_id != topic.topic_id:
         code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION.name
         raise Problem(404, f"topic '{topic.name}' was deleted", code)
     failures: dict[int, OttlaError] = {}
@@ -266,21 +279,22 @@ def _send(
     for index in batches:
         subject = partition_subject(topic.name, index)
         failures[index] = protocol_error(ErrorCode.LEADER_NOT_AVAILABLE, subject)
-        if (leader_id := known.partitions[index].leader_id) is not None:
+        if (leader_id := current_topic.partitions[index].leader_id) is not None:
             by_leader.setdefault(leader_id, []).append(index)
-    sent = []
+    in_flight = []
     for leader_id, indexes in by_leader.items():
         data = [PartitionProduceData(index, batches[index].data) for index in indexes]
         topics = [TopicProduceData(topic.name, topic.topic_id, data)]
+        # No transactional id, and acks=all.
         request = ProduceRequest(None, -1, ATTEMPT_MS_MAX, topics)
         try:
             leader = cluster.connection(leader_id)
             pending = leader.send(ApiKey.PRODUCE, request, version=_PRODUCE_VERSION)
-            sent.append((leader, pending, indexes))
+            in_flight.append((leader, pending, indexes))
         except OttlaError as error:
             failures |= dict.fromkeys(indexes, error)
     deadline_ms = cluster.now_ms() + ATTEMPT_MS_MAX + 1_000
-    for leader, pending, indexes in sent:
+    for leader, pending, indexes in in_flight:
         try:
             left_ms = max(1, deadline_ms - cluster.now_ms())
             response = leader.receive(pending, ProduceResponse, left_ms)
@@ -306,6 +320,7 @@ def _is_retriable(cluster: Cluster, error: OttlaError) -> bool:
 
 
 def _to_problem(error: OttlaError, stored: int, total: int) -> Problem:
+    """Return the HTTP error for a write that has stored `stored` of `total` records."""
     problem = problem_of(error)
     detail, code = problem.detail, problem.code
     if isinstance(error, DeadlineError):

@@ -102,6 +102,7 @@ class Registry:
         except EXPECTED_ERRORS as error:
             problem = problem_of(error)
             code = _CODE_BY_STATUS.get(problem.status, problem.status)
+            # The first three digits of a registry error code are the HTTP status.
             status, headers = int(str(int(code))[:3]), problem.headers
             body = registry_error(code, problem.detail)
         except Exception:
@@ -112,6 +113,7 @@ class Registry:
         exchange.respond(Response(body, media_type(accept), status, headers))
 
     def _execute(self, user: UserRequest) -> object:
+        """Run the request's handler, append its records if it has any, and return its response."""
         node, replica = user.node, self._replica
         request = node.request
         handler, path = route(request.method, request.path)
@@ -148,20 +150,21 @@ class Registry:
 
 
 def route(method: str, path: str) -> tuple[Handler, dict[str, str]]:
-    """Return the handler and the decoded segments."""
-    found = _ROUTER.find("/" + path.strip("/"))
-    if found is None:
+    """Return the handler of a request, and the decoded parameters in its path."""
+    # A match is (handlers by HTTP method, percent-encoded path parameters by name).
+    match = _ROUTER.find("/" + path.strip("/"))
+    if match is None:
         advice = "; in the name of a subject, write a slash as %2F" * ("subjects/" in path)
         raise RegistryError(Code.NOT_FOUND, f"HTTP 404 Not Found{advice}")
-    handler = found[0].get("GET" if method == "HEAD" else method)
+    handler = match[0].get("GET" if method == "HEAD" else method)
     if handler is None:
-        message = f"HTTP 405 Method Not Allowed; this path accepts {', '.join(found[0])}"
+        message = f"HTTP 405 Method Not Allowed; this path accepts {', '.join(match[0])}"
         raise RegistryError(Code.METHOD_NOT_ALLOWED, message)
-    segments = {name: unquote(text) for name, text in found[1].items()}
-    if segments.get("subject") in (":.:", ":.") and found[0] in (_CONFIG_HANDLERS, _MODE_HANDLERS):
+    segments = {name: unquote(text) for name, text in match[1].items()}
+    if segments.get("subject") in (":.:", ":.") and match[0] in (_CONFIG_HANDLERS, _MODE_HANDLERS):
         del segments["subject"]  # the settings of the default context are those of the registry
     if "subject" in segments:
-        segments["subject"] = _decode_subject(found[1]["subject"])
+        segments["subject"] = _decode_subject(match[1]["subject"])
     return handler, segments
 
 

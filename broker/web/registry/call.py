@@ -75,8 +75,9 @@ class Call:
         return name
 
     def versions(self, subject: str, *, deleted: bool = False) -> list[Version]:
-        if found := self.state.versions(subject, deleted=deleted):
-            return found
+        """Return a subject's versions, with the soft-deleted ones if `deleted`. Raises if none."""
+        if subject_versions := self.state.versions(subject, deleted=deleted):
+            return subject_versions
         raise subject_not_found(subject)
 
     def version_number(self) -> int:
@@ -96,15 +97,17 @@ class Call:
         """Return the version that the path names."""
         number = self.version_number()
         versions = self.versions(subject, deleted=deleted)
-        found = versions[-1] if number == -1 else self.state.version(subject, number)
-        if found is None or (found.deleted and not deleted):
+        version = versions[-1] if number == -1 else self.state.version(subject, number)
+        if version is None or (version.deleted and not deleted):
             raise RegistryError(Code.VERSION_NOT_FOUND, f"Version {number} not found.")
-        return found
+        return version
 
     def text(self, name: str) -> str:
+        """Return a parameter of the query, or "" if it is absent."""
         return self.query.get(name, [""])[0]
 
     def flag(self, name: str) -> bool:
+        """Return a boolean parameter of the query. An absent one is false."""
         text = self.text(name).lower()
         # Some clients send an unset option as their language's null value, such as "None".
         if text not in ("true", "false", "", "none", "null", "undefined"):
@@ -132,6 +135,7 @@ class Call:
             raise RegistryError(Code.BAD_REQUEST, "The body is UTF-16; save it as UTF-8.")
         try:
             body = msgspec.json.decode(data or b"null")
+            # Descend one level at a time, to reject a body that is nested too deeply.
             level = [body]
             for _ in range(BODY_NESTING_MAX):
                 level = [

@@ -96,11 +96,13 @@ def check_rules(rule_set: _Json | None) -> None:
 def reserved_field_faults(schema: Schema, new: Content, latest: Version | None) -> list[str]:
     """Return the conflicts with reserved field names, for the config `validateFields`."""
     reserved = _reserved_field_names(new)
-    used = sorted(reserved & _top_level_fields(schema)) if reserved else []
-    freed = sorted(_reserved_field_names(latest.content) - reserved) if latest else []
-    return [f"{name}: {_RESERVED_PROPERTY} lists this field; use another name" for name in used] + [
+    used_names = sorted(reserved & _top_level_fields(schema)) if reserved else []
+    unreserved_names = sorted(_reserved_field_names(latest.content) - reserved) if latest else []
+    return [
+        f"{name}: {_RESERVED_PROPERTY} lists this field; use another name" for name in used_names
+    ] + [
         f"{name}: the latest version reserves this name; keep it in {_RESERVED_PROPERTY}"
-        for name in freed
+        for name in unreserved_names
     ]
 
 
@@ -124,6 +126,7 @@ def _top_level_fields(schema: Schema) -> set[str]:
 
 
 def _apply_config(value: _Json | None, config: _Json, part: str) -> _Json:
+    """Merge `value` with the config's defaults and overrides. `part` is "Metadata" or "RuleSet"."""
     return _merge_layers(config.get(f"default{part}"), value, config.get(f"override{part}"))
 
 

@@ -2,6 +2,8 @@
 
 As in Confluent's registry, a *soft* deletion hides a version but keeps its schema readable by id. A
 *permanent* deletion removes it, and is allowed only after a soft deletion.
+
+A *live* version is one that is not soft-deleted.
 """
 
 from __future__ import annotations
@@ -92,12 +94,12 @@ def _check_not_referenced(call: Call, versions: list[Version]) -> None:
     A soft-deleted schema may still be needed to decode records. It therefore blocks the permanent
     deletion of the versions that it refers to, but not their soft deletion.
     """
-    leaving = {(version.subject, version.version) for version in versions}
+    being_deleted = {(version.subject, version.version) for version in versions}
     for version in versions:
         referrers = [
             referrer
             for referrer in call.state.referrers(version.subject, version.version)
-            if (referrer.subject, referrer.version) not in leaving
+            if (referrer.subject, referrer.version) not in being_deleted
             and (version.deleted or not referrer.deleted)
         ]
         if referrers:

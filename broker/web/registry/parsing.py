@@ -39,6 +39,7 @@ class SchemaIdentity(NamedTuple):
 
 
 def source_of(state: RegistryState, content: Content) -> SchemaSourceText:
+    """Return the schema's text together with the texts of the schemas that it refers to."""
     try:
         texts = state.referenced_texts(content, formats.REFERENCES_MAX)
     except LookupError as error:
@@ -73,7 +74,7 @@ class Parser:
 
         Raises one of the errors in `INCONCLUSIVE_ERRORS`.
         """
-        if (found := self._digests.get(source)) is None:
+        if (identity := self._digests.get(source)) is None:
             references = sorted(source.references)
             try:
                 schema = self.parse(source)
@@ -84,11 +85,11 @@ class Parser:
             except InvalidSchema:
                 text = compact(source.text) if source.kind == "PROTOBUF" else source.text.strip()
                 is_canonical = False
-            found = SchemaIdentity(_digest(repr((text, references))), is_canonical)
+            identity = SchemaIdentity(_digest(repr((text, references))), is_canonical)
             # The cache key holds the schema's text, even after the schema is permanently deleted. A
             # long text therefore counts as several entries.
-            self._digests.put(source, found, 1 + len(source.text) // 2_000)
-        return found
+            self._digests.put(source, identity, 1 + len(source.text) // 2_000)
+        return identity
 
 
 class _LruCache(Generic[T]):

@@ -2,6 +2,9 @@
 
 The paths and parameters are those of Confluent's REST API. A *context* is a namespace of subjects,
 written as in `:.context:subject`. An *alias* is a subject name that stands for another subject.
+
+`call.text` and `call.flag` read query parameters, and `call.page` applies `offset` and `limit`.
+`call.subject` returns the subject in the path after checking a right.
 """
 
 from __future__ import annotations
@@ -26,12 +29,14 @@ def describe_version(call: Call, version: Version, *, by_id: bool = False) -> di
     names.
     """
     fields = response_fields(version, by_id=by_id)
-    wanted = version.content.kind, call.text("format").lower()
+    kind_and_format = version.content.kind, call.text("format").lower()
     call.refuse("findTags")
-    if wanted[1] not in ("", "default", "resolved", "serialized"):
-        raise unsupported(f"the format '{wanted[1][:50]}'", "use resolved, serialized or none")
-    is_resolved = wanted == ("AVRO", "resolved") and bool(version.content.references)
-    if is_resolved or wanted == ("PROTOBUF", "serialized"):
+    if kind_and_format[1] not in ("", "default", "resolved", "serialized"):
+        raise unsupported(
+            f"the format '{kind_and_format[1][:50]}'", "use resolved, serialized or none"
+        )
+    is_resolved = kind_and_format == ("AVRO", "resolved") and bool(version.content.references)
+    if is_resolved or kind_and_format == ("PROTOBUF", "serialized"):
         source = source_of(call.state, version.content)
         if is_resolved:
             require_read_on_references(call, version.content)
@@ -83,31 +88,33 @@ def list_schemas(call: Call) -> HandlerResult:
     call.refuse("resourceType", "associationType", "lifecycle")
     aliases = _aliases(call) if call.flag("aliases") else {}
     subjects = sorted({*_filter_by_prefix(call, call.state.subjects), *aliases})
-    found = []
+    matching_versions = []
     for subject in call.rights.permitted(Operation.READ, subjects):
         versions = call.state.versions(subject, deleted=call.flag("deleted"))
-        found += versions[-1:] if call.flag("latestOnly") else versions
+        matching_versions += versions[-1:] if call.flag("latestOnly") else versions
     if rule_type := call.text("ruleType"):
-        found = [
+        matching_versions = [
             version
-            for version in found
+            for version in matching_versions
             if any(rule.get("type") == rule_type for _, rule in rules_of(version.content.rule_set))
         ]
-    listed = [describe_version(call, version) for version in call.page(found)]
-    for fields in listed:
+    descriptions = [describe_version(call, version) for version in call.page(matching_versions)]
+    for fields in descriptions:
         if fields["subject"] in aliases:
             fields["aliases"] = aliases[fields["subject"]]
-    return HandlerResult(listed)
+    return HandlerResult(descriptions)
 
 
 def _aliases(call: Call) -> dict[str, list[str]]:
     """Return each subject's aliases that have the query's prefix and that the user may see."""
     state = call.state
-    targets = {name: to for name in state.configs if name and (to := state.alias_target(name))}
-    found: dict[str, list[str]] = {}
+    targets = {
+        name: target for name in state.configs if name and (target := state.alias_target(name))
+    }
+    aliases_by_target: dict[str, list[str]] = {}
     for name in call.rights.permitted(Operation.DESCRIBE, _filter_by_prefix(call, targets)):
-        found.setdefault(targets[name], []).append(name)
-    return found
+        aliases_by_target.setdefault(targets[name], []).append(name)
+    return aliases_by_target
 
 
 def get_version(call: Call) -> HandlerResult:
@@ -127,12 +134,13 @@ def get_by_metadata(call: Call) -> HandlerResult:
     keys, values = call.query.get("key", []), call.query.get("value", [])
     if len(keys) != len(values):
         raise RegistryError(Code.BAD_REQUEST, "each key needs one value")
-    wanted = [*zip(keys, values, strict=True)]
+    required_properties = [*zip(keys, values, strict=True)]
     for version in reversed(call.versions(subject, deleted=call.flag("deleted"))):
         properties = properties_of(version.content.metadata)
         # confluent-kafka-python encodes the keys and values twice.
         if all(
-            properties.get(k) == v or properties.get(unquote(k)) == unquote(v) for k, v in wanted
+            properties.get(k) == v or properties.get(unquote(k)) == unquote(v)
+            for k, v in required_properties
         ):
             return HandlerResult(describe_version(call, version))
     raise RegistryError(Code.SCHEMA_NOT_FOUND, "Schema not found")
@@ -142,8 +150,8 @@ def list_referrers(call: Call) -> HandlerResult:
     version = call.version(call.subject(Operation.READ), deleted=True)
     referrers = call.state.referrers(version.subject, version.version)
     listed = (referrer for referrer in referrers if call.flag("deleted") or not referrer.deleted)
-    seen = permitted_versions(call, Operation.DESCRIBE, listed)
-    return HandlerResult(call.page(sorted({referrer.id for referrer in seen})))
+    visible_referrers = permitted_versions(call, Operation.DESCRIBE, listed)
+    return HandlerResult(call.page(sorted({referrer.id for referrer in visible_referrers})))
 
 
 def get_schema(call: Call) -> HandlerResult:
@@ -192,14 +200,14 @@ def may_read_references(call: Call, contents: list[Content]) -> bool:
     Indirect references matter because error messages from parsing and compatibility checks can
     reveal their fields.
     """
-    waiting = [reference for content in contents for reference in content.references]
-    seen: set[Reference] = set()
-    while waiting:
-        if (reference := waiting.pop()) not in seen:
-            seen.add(reference)
+    unvisited = [reference for content in contents for reference in content.references]
+    visited: set[Reference] = set()
+    while unvisited:
+        if (reference := unvisited.pop()) not in visited:
+            visited.add(reference)
             if target := call.state.version(reference.subject, reference.version):
-                waiting += target.content.references
-    subjects = sorted({reference.subject for reference in seen})
+                unvisited += target.content.references
+    subjects = sorted({reference.subject for reference in visited})
     return len(call.rights.permitted(Operation.READ, subjects)) == len(subjects)
 
 

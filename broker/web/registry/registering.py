@@ -3,6 +3,8 @@
 They follow Confluent's REST API. A handler changes nothing itself, but returns the records to
 append to the schemas topic. That topic may also contain schemas that another registry, such as
 Confluent's, has written in a different form.
+
+`call.unlocked()` releases the lock on the registry's state around slow work.
 """
 
 from __future__ import annotations
@@ -98,24 +100,27 @@ class _SubmittedSchema:
     config: dict[str, Any]
 
     def schema(self) -> Schema:
+        """Return the parsed schema, or raise the parser's error."""
         if isinstance(self.parsed, RegistryError):
             raise self.parsed
         return self.parsed
 
 
 def register(call: Call) -> HandlerResult:
+    """Return the version that has the schema already, or else the records of a new version."""
     subject, state, body = call.subject(Operation.WRITE), call.state, _decode_body(call)
     if call.flag("force"):
         raise unsupported("the parameter 'force'", "set the subject's compatibility to NONE")
     if (is_context(subject) or is_context(subject + ":")) and subject not in state.subjects:
         raise RegistryError(Code.INVALID_SUBJECT, f"'{subject}' is a context; use :.CONTEXT:NAME.")
     submitted = _parse_submitted_schema(call, subject, body)
+    # From here on, 0 means that the client has not chosen an id or a version number.
     schema_id, number = max(body.id or 0, 0), max(body.version or 0, 0)
-    earlier = state.versions(subject)
-    candidates = earlier[-1:] if body.version == -1 and not schema_id else earlier
+    live_versions = state.versions(subject)
+    candidates = live_versions[-1:] if body.version == -1 and not schema_id else live_versions
     candidates = [v for v in candidates if schema_id in (0, v.id) and number in (0, v.version)]
-    if known := _find_matching_version(call, submitted, candidates):
-        return HandlerResult(describe_version(call, known))
+    if existing_version := _find_matching_version(call, submitted, candidates):
+        return HandlerResult(describe_version(call, existing_version))
     submitted.schema()
     check_writable(state, subject)
     if mode_of(state, subject) == "IMPORT":
@@ -131,7 +136,7 @@ def register(call: Call) -> HandlerResult:
         submitted = _as_next_version(call, subject, submitted)
         content = submitted.content
         _validate_new_schema(call, submitted)
-        if reasons := _incompatibilities(call, subject, submitted, earlier):
+        if reasons := _incompatibilities(call, subject, submitted, live_versions):
             raise RegistryError(
                 Code.INCOMPATIBLE,
                 "Schema being registered is incompatible with an earlier schema for subject "
@@ -153,15 +158,16 @@ def register(call: Call) -> HandlerResult:
 
 
 def look_up(call: Call) -> HandlerResult:
+    """Return the subject's version that has the schema. A live version wins over a deleted one."""
     subject, body = call.subject(Operation.READ), _decode_body(call)
     versions = call.versions(subject, deleted=call.flag("deleted"))
     versions.sort(key=lambda version: not version.deleted)
     body.metadata, body.rule_set = body.metadata or None, body.rule_set or None
     submitted = _parse_submitted_schema(call, subject, body)
-    if known := _find_matching_version(call, submitted, versions) or _find_matching_version(
-        call, submitted, versions, any_references=True
-    ):
-        return HandlerResult(describe_version(call, known))
+    if existing_version := _find_matching_version(
+        call, submitted, versions
+    ) or _find_matching_version(call, submitted, versions, any_references=True):
+        return HandlerResult(describe_version(call, existing_version))
     submitted.schema()
     raise RegistryError(Code.SCHEMA_NOT_FOUND, "Schema not found")
 
@@ -177,11 +183,12 @@ def check_compatibility(call: Call) -> HandlerResult:
     if "version" in call.path and (earlier or call.version_number() != -1):
         earlier = [call.version(subject)]
     submitted = _parse_submitted_schema(call, subject, _decode_body(call))
-    known = _find_matching_version(call, submitted, earlier)
+    existing_version = _find_matching_version(call, submitted, earlier)
     submitted = _as_next_version(call, subject, submitted)
-    if known is None:
+    if existing_version is None:
         _validate_new_schema(call, submitted)
-    is_only_text = known is not None and isinstance(submitted.parsed, Exception)
+    # A stored text that this parser rejects cannot be compared, and counts as compatible.
+    is_only_text = existing_version is not None and isinstance(submitted.parsed, Exception)
     reasons = [] if is_only_text else _incompatibilities(call, subject, submitted, earlier)
     details = {"messages": reasons} if call.flag("verbose") else {}
     return HandlerResult({"is_compatible": not reasons, **details})
@@ -192,14 +199,14 @@ def _decode_body(call: Call) -> _Body:
 
     Other unknown fields are ignored, since programs send back the responses of any registry.
     """
-    body, sent = call.body(_Body), call.body(dict[str, Any])
-    for name in (name for name, value in sent.items() if value):
+    body, sent_fields = call.body(_Body), call.body(dict[str, Any])
+    for name in (name for name, value in sent_fields.items() if value):
         if name in ("schemaTagsToAdd", "schemaTagsToRemove", "propagateSchemaTags"):
             raise unsupported(f"'{name}'", "write the tags into the schema or its metadata")
         if (
-            meant := _FIELD_NAMES_BY_LOWERCASE.get(name.lower().replace("_", ""), name)
-        ) not in sent:
-            raise unsupported(f"the field '{name[:100]}'", f"write '{meant}'")
+            intended_name := _FIELD_NAMES_BY_LOWERCASE.get(name.lower().replace("_", ""), name)
+        ) not in sent_fields:
+            raise unsupported(f"the field '{name[:100]}'", f"write '{intended_name}'")
     return body
 
 
@@ -246,6 +253,7 @@ def _parse_submitted_schema(call: Call, subject: str, body: _Body) -> _Submitted
 
 
 def _as_next_version(call: Call, subject: str, submitted: _SubmittedSchema) -> _SubmittedSchema:
+    """Return the schema with the metadata and rules that the subject's next version would get."""
     latest, number = call.state.version(subject, -1), call.state.next_version(subject)
     return replace(
         submitted,
@@ -260,7 +268,7 @@ def _resolve_references(call: Call, parent: str, given: list[_Reference]) -> tup
     """
     if len(given) > REFERENCES_MAX:
         raise invalid_schema(f"it has more than {REFERENCES_MAX} references")
-    found: dict[str, Reference] = {}
+    references_by_name: dict[str, Reference] = {}
     for sent in given:
         subject = full_name(sent.subject, parent)
         # If stored schemas already refer to this name and version, keep the name. Otherwise follow
@@ -275,9 +283,9 @@ def _resolve_references(call: Call, parent: str, given: list[_Reference]) -> tup
                 f"'{subject}', which does not exist; register that schema first"
             )
         reference = Reference(sent.name, subject, target.version)
-        if found.setdefault(sent.name, reference) != reference:
+        if references_by_name.setdefault(sent.name, reference) != reference:
             raise invalid_schema(f"two references have the name '{sent.name}'")
-    return tuple(found.values())
+    return tuple(references_by_name.values())
 
 
 def _find_matching_version(
@@ -416,10 +424,10 @@ def _incompatibilities(
             try:
                 old = call.parser.parse(source)
                 if direction != "FORWARD":
-                    reasons += (x.describe(name) for x in compare(schema, old))
+                    reasons += (fault.describe(name) for fault in compare(schema, old))
                 if direction != "BACKWARD":
-                    found = compare(old, schema)
-                    reasons += (x.describe(name, forward=True) for x in found)
+                    forward_faults = compare(old, schema)
+                    reasons += (fault.describe(name, forward=True) for fault in forward_faults)
             except INCONCLUSIVE_ERRORS as error:
                 if reasons:  # The schema is already known to be incompatible.
                     break
@@ -439,9 +447,9 @@ def _incompatibilities(
 
 
 def _compare(reader: Schema, writer: Schema, *, lenient: bool) -> list[Incompatibility]:
-    found = reader.incompatibilities(writer)
-    if found and lenient and isinstance(reader, JsonSchema) and isinstance(writer, JsonSchema):
+    faults = reader.incompatibilities(writer)
+    if faults and lenient and isinstance(reader, JsonSchema) and isinstance(writer, JsonSchema):
         from ottla.schemas.json_schema_compatibility import incompatibilities
 
         return incompatibilities(reader._graph(), writer._graph(), lenient=True)
-    return found
+    return faults

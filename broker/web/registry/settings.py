@@ -75,6 +75,7 @@ def config_of(state: RegistryState, subject: str | None) -> dict[str, Any]:
 
 
 def _own_config(state: RegistryState, subject: str | None) -> dict[str, Any]:
+    """Return the settings of this scope alone, without any that it inherits."""
     config = dict(state.configs.get(subject, {}))
     if config.pop(_INHERITED_LEVEL_KEY, False):
         config.pop("compatibilityLevel", None)
@@ -87,6 +88,7 @@ def mode_of(state: RegistryState, subject: str | None) -> str:
 
 
 def _scope_of_mode(state: RegistryState, subject: str | None) -> str | None:
+    """Return the scope whose mode applies to `subject`, or `subject` if no scope has a mode."""
     scopes = [scope for scope in scopes_of(subject) if scope in state.modes]
     overriding = [scope for scope in scopes if state.modes[scope] == "READONLY_OVERRIDE"]
     return (overriding or scopes or [subject])[0]
@@ -118,14 +120,14 @@ def put_config(call: Call) -> HandlerResult:
     level.
     """
     subject = _scope_for_change(call)
-    given = msgspec.to_builtins(call.body(_Config))
-    sent = call.body(dict[str, Any])
-    nulls = {name for name, value in sent.items() if value is None}
-    if unknown := sorted(sent.keys() - given.keys() - nulls):
+    given_settings = msgspec.to_builtins(call.body(_Config))
+    sent_fields = call.body(dict[str, Any])
+    nulls = {name for name, value in sent_fields.items() if value is None}
+    if unknown := sorted(sent_fields.keys() - given_settings.keys() - nulls):
         raise unsupported(f"the config '{unknown[0][:100]}'")
     removed = nulls - {"compatibility", "compatibilityLevel"}
-    level = given.pop("compatibility", given.pop("compatibilityLevel", None))
-    if (level is None and not given and not removed) or (
+    level = given_settings.pop("compatibility", given_settings.pop("compatibilityLevel", None))
+    if (level is None and not given_settings and not removed) or (
         level is not None and level.upper() not in COMPATIBILITY_LEVELS
     ):
         raise RegistryError(
@@ -134,24 +136,26 @@ def put_config(call: Call) -> HandlerResult:
             f"{', '.join(COMPATIBILITY_LEVELS)}.",
         )
     if (
-        policy := given.get("compatibilityPolicy")
+        policy := given_settings.get("compatibilityPolicy")
     ) is not None and policy.upper() not in COMPATIBILITY_POLICIES:
         raise unsupported(
             f"the policy '{policy[:50]}'", f"use {' or '.join(COMPATIBILITY_POLICIES)}"
         )
-    if given.get("alias"):
-        _check_alias(call, subject, given["alias"])
+    if given_settings.get("alias"):
+        _check_alias(call, subject, given_settings["alias"])
     check_writable(call.state, subject)
     scope_config = _own_config(call.state, subject)
-    config = {name: value for name, value in scope_config.items() if name not in removed} | given
+    config = {
+        name: value for name, value in scope_config.items() if name not in removed
+    } | given_settings
     if level is not None:
-        config["compatibilityLevel"] = given["compatibility"] = level.upper()
+        config["compatibilityLevel"] = given_settings["compatibility"] = level.upper()
     elif "compatibilityLevel" not in config:
         inherited = config_of(call.state, subject)["compatibilityLevel"]
         config |= {"compatibilityLevel": inherited, _INHERITED_LEVEL_KEY: True}
     if config == call.state.configs.get(subject):
-        return HandlerResult(given)
-    return HandlerResult(given, call.state.config_records(subject, config))
+        return HandlerResult(given_settings)
+    return HandlerResult(given_settings, call.state.config_records(subject, config))
 
 
 def _check_alias(call: Call, subject: str | None, alias: str) -> None:
@@ -172,9 +176,9 @@ def _check_alias(call: Call, subject: str | None, alias: str) -> None:
     # Clients fetch a referenced schema by subject and version, so they would follow the new alias.
     # The target must therefore have the same schema under each referenced version.
     for version in state.versions(subject, deleted=True):
-        other = state.version(target, version.version)
+        target_version = state.version(target, version.version)
         if state.referrers(subject, version.version) and not (
-            other and other.content == version.content
+            target_version and target_version.content == version.content
         ):
             raise RegistryError(
                 Code.REFERENCE_EXISTS,
