@@ -82,11 +82,14 @@ def run(arguments: Sequence[str]) -> int:
         for number, argument in enumerate(arguments, start=1):
             if warning := invisible_warning(f"argument {number}", argument):
                 note(f"warning: {warning}.")
-        tree = cache(lambda name: typer.main.get_command(build_app(only=name)))
-        resolved = resolve_arguments(arguments, tree)
-        if resolved is None:
+        load_root_group = cache(lambda name: typer.main.get_command(build_app(only=name)))
+        # A command line of another tool, such as kcat, is translated into Ottla's.
+        resolved_arguments = resolve_arguments(arguments, load_root_group)
+        if resolved_arguments is None:
             return USAGE
-        tree(resolved[0] if resolved else "")(args=resolved, prog_name="ottla")
+        load_root_group(resolved_arguments[0] if resolved_arguments else "")(
+            args=resolved_arguments, prog_name="ottla"
+        )
     except typer.Exit as exit_request:
         return exit_request.exit_code
     except KeyboardInterrupt:
@@ -105,6 +108,7 @@ def run(arguments: Sequence[str]) -> int:
         )
         return FAILED
     finally:
+        # Forget this command's connection options, in case the process runs another.
         connection_options.remember({})
     return 0
 

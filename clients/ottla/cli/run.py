@@ -85,6 +85,7 @@ def run(
 
     if bootstrap is not None:
         target.typed["bootstrap"] = bootstrap
+    # With --reload, this process only watches files, and runs the app in a child process.
     if reload and not reloading.follow_reloader():
         command = [sys.executable, *sys.orig_argv[1:]]
         reloading.run_reloading(command, stop_timeout + process.CLOSE_SECONDS_MAX, note)
@@ -165,6 +166,7 @@ def load_app(reference: str) -> App:
 
 
 def _import_module(location: str) -> ModuleType:
+    """Import a module by its name, or by the path of its file."""
     folder, name = Path.cwd(), location
     if location.endswith(".py"):
         file = Path(os.path.abspath(location))

@@ -241,25 +241,26 @@ def _set_demoted(
 
     with common.admin(bootstrap) as admin:
         set_demoted(admin, broker_id, demoted=demoted, validate_only=not execute)
-        hosted = {
+        in_sync_partitions = {
             (topic.name, partition.index): partition
             for topic in admin.list_topics(internal=True)
             for partition in topic.partitions
             if broker_id in partition.isr
         }
         if execute:
-            leaders = {name: partition.leader_id for name, partition in hosted.items()}
+            leaders = {key: partition.leader_id for key, partition in in_sync_partitions.items()}
         else:
-            live = [
+            live_ids = [
                 broker.broker_id for broker in admin.describe_cluster().brokers if not broker.fenced
             ]
-            demoted_after = demoted_brokers(admin, live) - {broker_id} | (
+            demoted_after = demoted_brokers(admin, live_ids) - {broker_id} | (
                 {broker_id} if demoted else set()
             )
             leaders = {
-                name: _next_leader(partition, demoted_after) for name, partition in hosted.items()
+                key: _next_leader(partition, demoted_after)
+                for key, partition in in_sync_partitions.items()
             }
-    led = sorted(name for name, leader_id in leaders.items() if leader_id == broker_id)
+    led = sorted(key for key, leader_id in leaders.items() if leader_id == broker_id)
     action = "demoted" if demoted else "promoted"
     if json_output:
         leads = [{"topic": topic, "partition": index} for topic, index in led]

@@ -60,6 +60,7 @@ def confirm(
 
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
+        # With `validate_only`, the call only reads the cluster's time and the unconfirmed jump.
         time, expiry = admin.confirm_clock(validate_only=True), Expiry()
         if time.jump_ms > 0:
             expiry = expiry_at(admin, time.timestamp_ms + time.jump_ms)
@@ -88,8 +89,8 @@ def _expiry_lines(time: ClusterTime, expiry: Expiry) -> Iterator[str]:
     yield "At that time, these expire:"
     for name, count in [*expiry.records.items()][:_TOPICS_SHOWN_MAX]:
         yield f"- about {counted(count, 'record')} of topic {name}"
-    if (more := len(expiry.records) - _TOPICS_SHOWN_MAX) > 0:
-        yield f"- records of {counted(more, 'more topic')}, which --dry-run --json lists"
+    if (omitted_count := len(expiry.records) - _TOPICS_SHOWN_MAX) > 0:
+        yield f"- records of {counted(omitted_count, 'more topic')}, which --dry-run --json lists"
     if expiry.deleted_topics:
         yield f"- {named('deleted topic', expiry.deleted_topics)}, which cannot be undeleted then"
     if not expiry.is_complete:
@@ -122,7 +123,9 @@ def _confirm_jump(admin: Admin, shown: ClusterTime) -> ClusterTime:
 
 
 def _cluster_time_text(time: ClusterTime) -> str:
-    shown = time_text((time.timestamp_ms + time.jump_ms) // 1000 * 1000)
+    clock_text = time_text((time.timestamp_ms + time.jump_ms) // 1000 * 1000)
     return (
-        f"{shown}, {offset_text(time.jump_ms)} the last confirmed time" if time.jump_ms else shown
+        f"{clock_text}, {offset_text(time.jump_ms)} the last confirmed time"
+        if time.jump_ms
+        else clock_text
     )

@@ -126,7 +126,7 @@ def add_voter(
     internal_address = None if internal is None else _parse_address(internal, "--internal")
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap, timeout) as admin:
-        voters = "" if execute else _check_addition(admin.describe_quorum(), node_id)
+        voters_text = "" if execute else _check_addition(admin.describe_quorum(), node_id)
         if execute:
             with _warn_if_unfinished(f"the addition of voter {node_id}"):
                 admin.add_voter(node_id, directory, raft_address, internal_address)
@@ -135,7 +135,7 @@ def add_voter(
     elif execute:
         say(f"Node {node_id} is a voter now.")
     else:
-        say(f"Node {node_id} would be added to the voters {voters}.")
+        say(f"Node {node_id} would be added to the voters {voters_text}.")
 
 
 @app.command()
@@ -169,7 +169,7 @@ def remove_voter(
     directory = None if directory_id is None else _parse_directory_id(directory_id)
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap, timeout) as admin:
-        voters = "" if execute else _check_removal(admin.describe_quorum(), node_id, directory)
+        voters_text = "" if execute else _check_removal(admin.describe_quorum(), node_id, directory)
         if execute:
             description = None if yes else admin.describe_quorum()
             warning = (
@@ -188,7 +188,7 @@ def remove_voter(
     elif execute:
         say(f"Node {node_id} is no longer a voter.")
     else:
-        say(f"Node {node_id} would be removed from the voters {voters}.")
+        say(f"Node {node_id} would be removed from the voters {voters_text}.")
 
 
 @contextmanager
@@ -280,13 +280,15 @@ def _check_majority(description: QuorumDescription, node_id: int) -> None:
     from ottla.core.health.ok_to_stop import VOTER_SILENT_MS_MAX
     from ottla.core.health.voter_removal import removal_refusal
 
-    silent = {
+    silent_ids = {
         state.node_id
         for state in voter_states(description)
         if state.node_id != description.leader_id
         and (state.silent_ms is None or state.silent_ms > VOTER_SILENT_MS_MAX)
     }
-    if refusal := removal_refusal(node_id, [voter.node_id for voter in description.voters], silent):
+    if refusal := removal_refusal(
+        node_id, [voter.node_id for voter in description.voters], silent_ids
+    ):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, refusal)
 
 

@@ -96,16 +96,20 @@ def start(
     """
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
-        before = admin.start_scrub(topic, broker_id, validate_only=not executed)
+        initial_statuses = admin.start_scrub(topic, broker_id, validate_only=not executed)
         if detach or not executed:
             action = "Started a scrub on" if executed else "Would start a scrub on"
-            _report_change(before, action, json_output, executed)
+            _report_change(initial_statuses, action, json_output, executed)
             return
-        after = _wait_for_scrub(before, lambda: admin.scrub_status(topic, broker_id))
-    is_stopped = any(directory.was_stopped for broker in after for directory in broker.directories)
-    _report_status(after, json_output, ["the scrub was stopped"] if is_stopped else [])
+        final_statuses = _wait_for_scrub(
+            initial_statuses, lambda: admin.scrub_status(topic, broker_id)
+        )
+    is_stopped = any(
+        directory.was_stopped for broker in final_statuses for directory in broker.directories
+    )
+    _report_status(final_statuses, json_output, ["the scrub was stopped"] if is_stopped else [])
     if not json_output:
-        count = _damage_count(after) - _damage_count(before)
+        count = _damage_count(final_statuses) - _damage_count(initial_statuses)
         repaired = f"Repaired {counted(count, 'damaged place')}. " if count > 0 else ""
         say(f"{repaired}All that was checked is intact.")
 
@@ -173,19 +177,21 @@ def give_up(
     """
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
-        call = partial(admin.give_up_damage, topic, partition, offset, force=force, marker=marker)
-        lost = call(validate_only=True)
-        if lost and executed:
+        give_up_range = partial(
+            admin.give_up_damage, topic, partition, offset, force=force, marker=marker
+        )
+        losses = give_up_range(validate_only=True)
+        if losses and executed:
             if must_ask(yes):
                 confirm(
-                    [f"No consumer will receive {lost_range}." for lost_range in lost],
+                    [f"No consumer will receive {lost_range}." for lost_range in losses],
                     "Give them up",
                 )
-            lost = call()
+            losses = give_up_range()
     if json_output:
-        print_json({"ranges": [asdict(lost_range) for lost_range in lost], "executed": executed})
-    elif lost:
-        say(f"{'Gave up' if executed else 'Would give up'} {', '.join(map(str, lost))}.")
+        print_json({"ranges": [asdict(lost_range) for lost_range in losses], "executed": executed})
+    elif losses:
+        say(f"{'Gave up' if executed else 'Would give up'} {', '.join(map(str, losses))}.")
     else:
         say("Nothing is lost: an intact copy was found, and the range is repaired.")
 
@@ -207,11 +213,11 @@ def reset_count(
 
 
 def _wait_for_scrub(
-    started: list[ScrubStatus], read: Callable[[], list[ScrubStatus]]
+    started: list[ScrubStatus], read_statuses: Callable[[], list[ScrubStatus]]
 ) -> list[ScrubStatus]:
     """Wait until the brokers have checked their logs and the repairs have ended or stalled.
 
-    `started` contains the brokers' responses to the start request, and `read` requests their
+    `started` contains the brokers' responses to the start request. `read_statuses` requests their
     current statuses. Returns the last statuses. If the scrub could not start on a broker, the
     result contains that broker's original error instead of its current status.
     """
@@ -222,11 +228,12 @@ def _wait_for_scrub(
     try:
         while True:
             time.sleep(POLL_SECONDS)
-            statuses = [not_started.get(broker.broker_id, broker) for broker in read()]
+            statuses = [not_started.get(broker.broker_id, broker) for broker in read_statuses()]
             damage = [part for broker in statuses for part in broker.damage]
             if any(broker.is_running for broker in statuses):
                 bytes_left = 0
                 for broker in statuses:
+                    # The state "requested" marks a directory in which an operator's scrub runs.
                     for part in (part for part in broker.directories if part.state == "requested"):
                         sizes[broker.broker_id, part.path] = part.total_bytes
                         bytes_left += part.total_bytes - part.checked_bytes
@@ -260,6 +267,7 @@ def _damage_count(statuses: Sequence[ScrubStatus]) -> int:
 def _report_change(
     statuses: Sequence[ScrubStatus], action: str, json_output: bool, executed: bool
 ) -> None:
+    """Print on how many brokers `action` applies. Exit with 1 if a broker reports no directory."""
     if json_output:
         print_json({"brokers": [asdict(broker) for broker in statuses], "executed": executed})
     else:
@@ -276,6 +284,7 @@ def _report_change(
 def _report_status(
     statuses: Sequence[ScrubStatus], json_output: bool, errors: Sequence[str] = ()
 ) -> None:
+    """Print the statuses, and exit with 1 if damage remains or there is an error."""
     if json_output:
         print_json({"brokers": [asdict(broker) for broker in statuses]})
     else:
@@ -304,10 +313,16 @@ def _directory_rows(statuses: Sequence[ScrubStatus]) -> Iterator[list[str]]:
                     f", {bytes_text(directory.checked_bytes)} of "
                     f"{bytes_text(directory.total_bytes)}"
                 )
-            last = (
+            last_finished = (
                 "never" if directory.age_ms is None else f"{time_text(directory.age_ms / 1000)} ago"
             )
-            yield [str(broker.broker_id), directory.path, state, last, str(directory.damage_count)]
+            yield [
+                str(broker.broker_id),
+                directory.path,
+                state,
+                last_finished,
+                str(directory.damage_count),
+            ]
 
 
 def _fail_if_errors(errors: Sequence[str]) -> None:

@@ -62,14 +62,16 @@ class Levels:
 
 
 def _read_levels(admin: Admin) -> Levels:
+    """Ask all brokers and controllers which levels they support."""
     brokers = admin.describe_levels()
     voters = admin.describe_quorum().voters
-    registered = admin.describe_cluster(include_fenced=True).brokers
+    registered_brokers = admin.describe_cluster(include_fenced=True).brokers
     voter_ids = {voter.node_id for voter in voters}
-    stopped = {
-        broker.broker_id for broker in registered if broker.fenced
+    # A voter counts as stopped if it does not respond, and any other broker if it is fenced.
+    stopped_ids = {
+        broker.broker_id for broker in registered_brokers if broker.fenced
     } - voter_ids | _silent_voter_ids(voters)
-    controller_only_ids = voter_ids - brokers.keys() - stopped
+    controller_only_ids = voter_ids - brokers.keys() - stopped_ids
     controllers = (
         admin.describe_controller_levels(sorted(controller_only_ids)) if controller_only_ids else {}
     )
@@ -79,8 +81,8 @@ def _read_levels(admin: Admin) -> Levels:
     return Levels(
         dict(sorted(nodes.items())),
         {
-            node_id: "stopped" if node_id in stopped else "unknown"
-            for node_id in sorted((stopped | controller_only_ids) - nodes.keys())
+            node_id: "stopped" if node_id in stopped_ids else "unknown"
+            for node_id in sorted((stopped_ids | controller_only_ids) - nodes.keys())
         },
         finalized,
         latest,
@@ -95,11 +97,11 @@ def _silent_voter_ids(voters: Sequence[QuorumReplica]) -> set[int]:
     leader's. The clock of this machine is not used.
     """
     fetched_at = {voter.node_id: voter.last_fetch_timestamp_ms or 0 for voter in voters}
-    newest = max(fetched_at.values(), default=0)
+    newest_fetch_ms = max(fetched_at.values(), default=0)
     return {
         node_id
         for node_id, timestamp_ms in fetched_at.items()
-        if newest - timestamp_ms > SILENT_MS_MAX
+        if newest_fetch_ms - timestamp_ms > SILENT_MS_MAX
     }
 
 

@@ -44,14 +44,17 @@ the type has no default.
 def consume(line: CommandLine) -> None:
     """Complete a translated `consume` line: its patterns, its --format and its topic."""
     _translate_patterns(line)
-    printed = {"print.value": "true", **dict(line.fields)}
+    field_values = {"print.value": "true", **dict(line.fields)}
     if line.values("-K"):
-        printed["print.key"] = "true"
-    parts = [token for name, token in _FORMAT_PLACEHOLDERS.items() if printed.get(name) == "true"]
-    if (parts != ["%s"] or "line" in printed) and not line.has("--format", "--json"):
-        separator = printed.get("-K", printed.get("key", "\\t")).replace("%", "%%")
-        end = printed.get("line", "\\n").replace("%", "%%")
-        line.options.append(("--format", separator.join(parts) + end))
+        field_values["print.key"] = "true"
+    placeholders = [
+        token for name, token in _FORMAT_PLACEHOLDERS.items() if field_values.get(name) == "true"
+    ]
+    if (placeholders != ["%s"] or "line" in field_values) and not line.has("--format", "--json"):
+        # The fields "-K" and "key" are the key separator, and "line" is the line separator.
+        separator = field_values.get("-K", field_values.get("key", "\\t")).replace("%", "%%")
+        end = field_values.get("line", "\\n").replace("%", "%%")
+        line.options.append(("--format", separator.join(placeholders) + end))
     if line.has("--group") and ("--from", "end") in line.options:
         line.options.remove(("--from", "end"))  # A group without offsets starts at the end anyway.
     if not line.arguments and not line.has("--pattern"):
@@ -150,11 +153,11 @@ def entities(line: CommandLine) -> None:
         line.caveats.append("kafka-configs has no += or -=; in Ottla they change a list's items.")
     names = [None if key == "default" else name for key, name in line.fields if key != "type"]
     for number, kind in enumerate(line.values("type")):
-        option, default = _ENTITY_OPTIONS.get(kind, (None, None))
+        option, default_option = _ENTITY_OPTIONS.get(kind, (None, None))
         name = names[number] if number < len(names) else ""
         if option is not None and name:
             line.options.append((option, name))
-        elif default is not None and name is None:
-            line.options.append((default,))
+        elif default_option is not None and name is None:
+            line.options.append((default_option,))
         elif line.command != ["quota", "describe"]:
             line.differences.append(f"Name one of the {kind}; the command's --help shows how.")

@@ -104,15 +104,18 @@ def caveats(line: CommandLine) -> list[str]:
     The list is empty if the translation is equivalent.
     """
     command = " ".join(line.command)
-    tested, used = TESTED_OPTIONS.get((line.tool, command), "").split(), used_options(line)
-    if not tested or tested[0] not in used:
-        untested = "No test compares this with the other tool, whose defaults may differ."
-    elif untested_options := sorted(used.difference(tested)):
+    tested_options, typed_options = (
+        TESTED_OPTIONS.get((line.tool, command), "").split(),
+        used_options(line),
+    )
+    if not tested_options or tested_options[0] not in typed_options:
+        untested_note = "No test compares this with the other tool, whose defaults may differ."
+    elif untested_options := sorted(typed_options.difference(tested_options)):
         names = dict.fromkeys(re.sub("=.*", "", option) for option in untested_options)
-        untested = f"No test compares this use of {', '.join(names)} with {line.tool}."
+        untested_note = f"No test compares this use of {', '.join(names)} with {line.tool}."
     else:
         return line.caveats
-    known = (
+    known_differences = (
         [_DIFFERENCE_NOTES_BY_COMMAND[command]] if command in _DIFFERENCE_NOTES_BY_COMMAND else []
     )
-    return [*line.caveats, *known, untested]
+    return [*line.caveats, *known_differences, untested_note]

@@ -11,6 +11,10 @@ The two tools share the names of their options, but not their meaning:
 An *entry* is one ACL entry. An Ottla command takes one principal and one permission (allow or
 deny), so one typed line may become several commands. Deny entries are added first and removed last.
 Otherwise a principal could have too much access between two of the commands.
+
+`line.values(name)` returns what the user typed for an option of the other tool. A sentence in
+`line.differences` names something that could not be translated. A sentence in `line.caveats` warns
+that the translation behaves differently.
 """
 
 from __future__ import annotations
@@ -86,6 +90,10 @@ def show(line: CommandLine) -> None:
 
 
 def _is_kafka_acls(line: CommandLine) -> bool:
+    """Whether the line is for kafka-acls rather than rpk.
+
+    The field "script" marks an option that only kafka-acls has, such as --add.
+    """
     return bool(line.tool or line.values("script"))
 
 
@@ -161,7 +169,10 @@ def _operations_and_resources(line: CommandLine, *, default: str) -> list[list[s
 
 
 def _resources_of_role(line: CommandLine, role: str, resources: list[str]) -> list[str]:
-    chosen = [
+    """Return the resources to which the role "produce" or "consume" applies, with a placeholder
+    such as TOPIC for each missing one.
+    """
+    role_resources = [
         resource
         for resource in resources
         if resource.partition(":")[0] in _RESOURCE_TYPES_BY_ROLE[role]
@@ -170,9 +181,9 @@ def _resources_of_role(line: CommandLine, role: str, resources: list[str]) -> li
         line.differences.append("--transactional-id needs --producer.")
     for kind in ("topic", "group") if role == "consume" else ("topic",):
         if not line.values(kind):
-            chosen.append(f"{kind}:{kind.upper()}")
+            role_resources.append(f"{kind}:{kind.upper()}")
             line.differences.append(f"Fill in {kind.upper()}.")
-    return chosen
+    return role_resources
 
 
 def _acl_command(

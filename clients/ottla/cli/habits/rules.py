@@ -96,6 +96,7 @@ class CommandLine:
 
     @property
     def words(self) -> list[str]:
+        """The translated line as arguments for `ottla`."""
         options = [word for option in self.options for word in option]
         if any(argument.startswith("-") for argument in self.arguments):
             return [*self.global_options, *self.command, *options, "--", *self.arguments]

@@ -4,6 +4,11 @@ Ottla's.
 rules.py explains the notation. To support another command, add a row here and a test case to
 tests/support/client/habits.py. A translation is presented to the user as "the closest command", not
 as an equivalent, until equivalence.py lists it as tested against the real tool.
+
+In short, a rule's key is an option's names, followed by a pattern for its value. Its result is a
+template of Ottla's options, in which {0} is the value, and "" drops the option. A `Field` saves the
+value for a function that runs after the whole line is read. A `ForeignCommand` begins with the
+typed command, Ottla's command, and the options that the line must have.
 """
 
 from __future__ import annotations
@@ -317,6 +322,7 @@ OPTION_COMBINERS_BY_COMMAND: Final[dict[str, Callable[[CommandLine], None]]] = {
 """For each Ottla command, the function that translates options that depend on each other."""
 
 _FROM_BEGINNING = {"--from-beginning": "--from --to-end --until --last"}
+"""A default: --from-beginning is added unless the line has one of the options in the value."""
 _READ_COMMITTED_DEFAULT = {"--isolation read_committed": ""}
 _KCAT_DEFAULTS = {**_FROM_BEGINNING, **_READ_COMMITTED_DEFAULT}
 _KCAT_RULES: Rules = {

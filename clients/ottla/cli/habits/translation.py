@@ -3,6 +3,9 @@
 table.py contains the rules, and rules.py explains their notation. A line that Ottla's own parser
 accepts is never translated, because the rules for Ottla's commands match only options and values
 that the command would reject.
+
+A line's *differences* are sentences about what could not be translated. A translation with
+differences is only suggested, and does not run.
 """
 
 from __future__ import annotations
@@ -53,26 +56,29 @@ def translate(arguments: Sequence[str], load_root: RootGroupLoader) -> CommandLi
             if len(words) > 3 and re.fullmatch(table.OPTIONS_BEFORE_SUBCOMMAND, words[1]):
                 connection_options, words = connection_options + words[1:3], [words[0], *words[3:]]
     for foreign_command, rest in _matching_commands(words, load_root, names_tool=names_tool):
-        reader = _LineParser(foreign_command, _find_command(foreign_command.command, load_root))
-        line = reader.read([*connection_options, *rest])
+        parser = _LineParser(foreign_command, _find_command(foreign_command.command, load_root))
+        line = parser.read([*connection_options, *rest])
         if all(
-            any(re.fullmatch(need, option) for option in reader.seen_options)
-            for need in foreign_command.required_options.split()
+            any(re.fullmatch(required_pattern, option) for option in parser.seen_options)
+            for required_pattern in foreign_command.required_options.split()
         ):
             line.global_options, line.tool = global_options, tool
             line.is_translated |= [*global_options, *line.command, *rest] != list(arguments)
             if line.is_translated:
-                reader.complete()
+                parser.complete()
             else:
-                line.ambiguities += _repeated_option_warnings(line.options, reader.ottla_options)
+                line.ambiguities += _repeated_option_warnings(line.options, parser.ottla_options)
             line.ambiguities += _repeated_option_warnings(
                 _global_option_values(global_options, root), _options_of(root)
             )
             return line
+    # The line looks like another tool's, but no command matches. Offer the help.
     if [*global_options, *connection_options, *words] != list(arguments):
-        known = words[:1] if words and load_root(words[0]).get_command(None, words[0]) else []
-        line = CommandLine(known, options=[("--help",)], is_translated=True)
-        if connection_options or set(words[len(known) :]).difference(_HELP):
+        known_command = (
+            words[:1] if words and load_root(words[0]).get_command(None, words[0]) else []
+        )
+        line = CommandLine(known_command, options=[("--help",)], is_translated=True)
+        if connection_options or set(words[len(known_command) :]).difference(_HELP):
             line.differences.append("Ottla has no command that corresponds to this one.")
         return line
     return None
@@ -219,9 +225,9 @@ class _LineParser:
             else:
                 self._line.arguments.append(word)
                 self._line.typed.append((equivalence.ARGUMENT, word))
-        if foreign := table.FOREIGN_ARGUMENTS.get(self._foreign_command.command):
+        if foreign_pattern := table.FOREIGN_ARGUMENTS.get(self._foreign_command.command):
             self._line.is_translated |= any(
-                re.match(foreign, argument) for argument in self._line.arguments
+                re.match(foreign_pattern, argument) for argument in self._line.arguments
             )
         return self._line
 
@@ -235,8 +241,8 @@ class _LineParser:
         if line.has(*_HELP):
             line.arguments, line.options, line.differences = [], [("--help",)], []
             return
-        for option, others in foreign_command.defaults.items():
-            if not line.has(option.split()[0], *others.split()):
+        for option, overriding_options in foreign_command.defaults.items():
+            if not line.has(option.split()[0], *overriding_options.split()):
                 self._add_template(option, [])
         for combine in (
             foreign_command.combine,
@@ -271,15 +277,16 @@ class _LineParser:
         they could change more than the user intended.
         """
         for line in (self._line, *self._line.further_commands):
-            kept = [
+            other_options = [
                 option for option in line.options if option[0] not in _DRY_RUN_AND_EXECUTE_OPTIONS
             ]
-            line.options = [*kept, ("--dry-run",)]
+            line.options = [*other_options, ("--dry-run",)]
         self._line.caveats.append(
             "--dry-run only shows the change; --execute in its place makes it."
         )
 
     def _check_arguments(self) -> None:
+        """Add a placeholder for each missing positional argument, and drop surplus arguments."""
         line = self._line
         positionals = [
             parameter
@@ -383,6 +390,7 @@ class _LineParser:
             self._add_template(result, values)
 
     def _add_template(self, template: str, values: list[str]) -> None:
+        """Add the options and arguments of a template. `values` fill in {0}, {1} and so on."""
         options: list[tuple[str, ...]] = []
         for word in template.split():
             if word.startswith("--"):

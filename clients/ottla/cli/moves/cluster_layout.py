@@ -40,6 +40,7 @@ class ClusterLayout:
     brokers: tuple[BrokerDescription, ...]
     topics: tuple[TopicDescription, ...]
     sizes: Sizes
+    """The size of each log in bytes, by broker and then by (topic, partition index)."""
     free_bytes: Mapping[int, int] = field(default_factory=dict)
     """The free space of each broker for which it is known."""
     drained: frozenset[int] = frozenset()
@@ -57,15 +58,15 @@ class ClusterLayout:
         from ottla.core.reassignment.planner import PartitionPlace
         from ottla.core.reassignment.progress import bytes_of
 
-        unknown = set(topics).difference(topic.name for topic in self.topics)
-        if unknown:
-            raise ConfigError(f"there is no topic '{min(unknown)}'")
+        unknown_topics = set(topics).difference(topic.name for topic in self.topics)
+        if unknown_topics:
+            raise ConfigError(f"there is no topic '{min(unknown_topics)}'")
         return [
             PartitionPlace(
                 topic.name,
                 partition.index,
-                moving.target
-                if (moving := self.ongoing.get((topic.name, partition.index)))
+                reassignment.target
+                if (reassignment := self.ongoing.get((topic.name, partition.index)))
                 else partition.replicas,
                 bytes_of(self.sizes, topic.name, partition.index, partition.replicas),
                 out_of_sync=tuple(b for b in partition.replicas if b not in partition.isr),
@@ -79,12 +80,17 @@ class ClusterLayout:
         """Return the brokers with these ids. Raises ConfigError if one of them is not live."""
         from ottla.core.reassignment.planner import Broker
 
-        live = {broker.broker_id: broker for broker in self.brokers}
-        missing = [broker_id for broker_id in ids if broker_id not in live]
-        if missing:
-            raise ConfigError(f"broker {missing[0]} is not live: start it first, or leave it out")
-        closed = self.drained | self.cordoned
-        return [Broker(b, live[b].rack, self._usable_bytes(b), b in closed) for b in sorted(ids)]
+        live_brokers = {broker.broker_id: broker for broker in self.brokers}
+        missing_ids = [broker_id for broker_id in ids if broker_id not in live_brokers]
+        if missing_ids:
+            raise ConfigError(
+                f"broker {missing_ids[0]} is not live: start it first, or leave it out"
+            )
+        closed_ids = self.drained | self.cordoned
+        return [
+            Broker(b, live_brokers[b].rack, self._usable_bytes(b), b in closed_ids)
+            for b in sorted(ids)
+        ]
 
     def _usable_bytes(self, broker_id: int) -> int | None:
         """Return how many bytes a plan may add to a broker, or None if its free space is unknown.
@@ -119,9 +125,9 @@ def layout_of(admin: Admin) -> ClusterLayout:
     from ottla.client.inspection.demotion import brokers_with_flag
     from ottla.core.configs.broker_configs import DRAINED
 
-    described = admin.describe_cluster()
-    live = tuple(broker for broker in described.brokers if not broker.fenced)
-    live_ids = [broker.broker_id for broker in live]
+    cluster_description = admin.describe_cluster()
+    live_brokers = tuple(broker for broker in cluster_description.brokers if not broker.fenced)
+    live_ids = [broker.broker_id for broker in live_brokers]
     ongoing = admin.list_reassignments()
     topics = tuple(admin.list_topics(internal=True))
     # A reassignment may have begun or ended while the topics were listed.
@@ -137,7 +143,7 @@ def layout_of(admin: Admin) -> ClusterLayout:
         if all(directory.error or directory.usable_bytes >= 0 for directory in broker_directories)
     }
     return ClusterLayout(
-        live,
+        live_brokers,
         topics,
         _log_sizes(directories),
         free_bytes,
@@ -186,14 +192,14 @@ def check_all_topics_visible(
 
     The layout lacks the topics that the user may not describe, and those created after it was read.
     """
-    visible = {topic.name for topic in layout.topics}
+    visible_topics = {topic.name for topic in layout.topics}
     for broker_id in broker_ids:
         if broker_id in layout.sizes:
             topics = {topic for topic, _ in layout.sizes[broker_id]}
         else:
             partitions = read_holdings(admin, broker_id).partitions
             topics = layout.hidden_topics | {name.rpartition("-")[0] for name in partitions}
-        if not topics <= visible:
+        if not topics <= visible_topics:
             raise ConfigError(
                 f"broker {broker_id} may have replicas of topics that you may not describe, or "
                 "that have just been created: try again as a user who may describe all topics"

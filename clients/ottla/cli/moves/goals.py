@@ -63,13 +63,23 @@ def wait_for(
     """
     total_count, total_bytes = len(changes), sum(change.bytes_to_move for change in changes)
     with move_progress() as display:
-        while active := _active_statuses(admin, goals):
-            progresses = [status.progress for status in active if status.progress is not None]
-            if len(progresses) == len(active):
-                count = sum(progress.partitions_left for progress in progresses)
-                size = sum(progress.bytes_left for progress in progresses)
-                total_count, total_bytes = max(total_count, count), max(total_bytes, size)
-                display.show(total_bytes - size, total_bytes, total_count - count, total_count)
+        while active_statuses := _active_statuses(admin, goals):
+            progresses = [
+                status.progress for status in active_statuses if status.progress is not None
+            ]
+            if len(progresses) == len(active_statuses):
+                partitions_left = sum(progress.partitions_left for progress in progresses)
+                bytes_left = sum(progress.bytes_left for progress in progresses)
+                total_count, total_bytes = (
+                    max(total_count, partitions_left),
+                    max(total_bytes, bytes_left),
+                )
+                display.show(
+                    total_bytes - bytes_left,
+                    total_bytes,
+                    total_count - partitions_left,
+                    total_count,
+                )
                 display.explain(progresses)
             time.sleep(POLL_SECONDS)
         if total_count:

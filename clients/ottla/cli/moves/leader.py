@@ -79,21 +79,23 @@ def elect(
         _preview_elections(bootstrap, topics, partition, unclean=unclean, json_output=json_output)
         return
     with common.admin(bootstrap) as admin:
-        wanted = None
+        requested_partitions = None
         if topics:
-            wanted = [
+            requested_partitions = [
                 (description.name, index)
                 for description in admin.describe_topics(topics)
                 for index in (partition or [p.index for p in description.partitions])
             ]
-        results = admin.elect_leaders(wanted, unclean=unclean)
-        elected = {topic for (topic, _), error in results.items() if error is None}
-        note = (
-            _archived_topics(admin, elected)[1] if unclean and elected and not json_output else ""
+        results = admin.elect_leaders(requested_partitions, unclean=unclean)
+        elected_topics = {topic for (topic, _), error in results.items() if error is None}
+        archive_note = (
+            _archived_topics(admin, elected_topics)[1]
+            if unclean and elected_topics and not json_output
+            else ""
         )
     _show_results(results, json_output=json_output)
-    if note:
-        say(note)
+    if archive_note:
+        say(archive_note)
     if failed := [
         f"{topic}-{index}"
         for (topic, index), error in results.items()
@@ -156,35 +158,36 @@ def _preview_elections(
                 "right, or name your topics with --topic"
             )
         descriptions = admin.describe_topics(topics) if topics else admin.list_topics(internal=True)
-        live = [
+        live_ids = [
             broker.broker_id for broker in admin.describe_cluster().brokers if not broker.fenced
         ]
-        demoted = demoted_brokers(admin, live)
+        demoted_ids = demoted_brokers(admin, live_ids)
     if indexes and max(indexes) >= len(descriptions[0].partitions):
         raise OttlaError(f"topic '{descriptions[0].name}' has no partition {max(indexes)}")
 
     def preferred(partition: PartitionDescription) -> int:
-        return min(partition.replicas, key=demoted.__contains__)
+        # The first replica that is not demoted, or the first replica if all are demoted.
+        return min(partition.replicas, key=demoted_ids.__contains__)
 
     def needs_election(partition: PartitionDescription) -> bool:
         if unclean:
             return partition.leader_id is None
         return partition.leader_id != preferred(partition)
 
-    waiting = [
+    pending_elections = [
         (topic.name, partition, preferred(partition))
         for topic in descriptions
         for partition in topic.partitions
         if (not indexes or partition.index in indexes) and needs_election(partition)
     ]
-    if unclean and waiting and not json_output:
-        _show_unclean_election_loss(bootstrap, waiting)
+    if unclean and pending_elections and not json_output:
+        _show_unclean_election_loss(bootstrap, pending_elections)
     else:
-        _show_pending_elections(waiting, json_output=json_output)
+        _show_pending_elections(pending_elections, json_output=json_output)
     failing: list[str] = []
-    for name, partition, preferred_id in waiting:
+    for name, partition, preferred_id in pending_elections:
         candidates = set(partition.replicas) if unclean else {preferred_id} & set(partition.isr)
-        if candidates.isdisjoint(live):
+        if candidates.isdisjoint(live_ids):
             failing.append(f"{name}-{partition.index}")
     if failing:
         cause = "no replica is live" if unclean else "the preferred leader is not in sync"
@@ -196,17 +199,17 @@ def _show_unclean_election_loss(
 ) -> None:
     """Show what an unclean election may lose, by the size of each live replica's log."""
     with common.admin(bootstrap) as admin:
-        live = [
+        live_ids = [
             broker.broker_id for broker in admin.describe_cluster().brokers if not broker.fenced
         ]
-        by_broker = sizes_of(admin, live)
-        archived, note = _archived_topics(admin, {topic for topic, _, _ in elections})
+        sizes_by_broker = sizes_of(admin, live_ids)
+        archived, archive_note = _archived_topics(admin, {topic for topic, _, _ in elections})
     rows = []
     for topic, partition, _ in elections:
         sizes = {
-            r: by_broker[r].get((topic, partition.index), 0)
-            for r in partition.replicas
-            if r in by_broker
+            replica_id: sizes_by_broker[replica_id].get((topic, partition.index), 0)
+            for replica_id in partition.replicas
+            if replica_id in sizes_by_broker
         }
         logs = ", ".join(f"{broker_id}: {size:,}" for broker_id, size in sizes.items())
         outcome = "continues with one of these logs" if any(sizes.values()) else "begins EMPTY"
@@ -218,9 +221,9 @@ def _show_unclean_election_loss(
             )
         rows.append([topic, str(partition.index), logs, outcome if sizes else "no live replica"])
     print_table(["Topic", "#Partition", "Bytes by broker", "After the election"], rows)
-    if note:
-        say(note)
-    lost = "Other records" if note else "Records"
+    if archive_note:
+        say(archive_note)
+    lost = "Other records" if archive_note else "Records"
     say(f"{lost} that these logs lack are lost, unless their disk returns. Nothing was changed.")
 
 

@@ -42,6 +42,7 @@ class MoveThrottle:
     def __init__(self, admin: Admin, partitions: Collection[tuple[str, int]]) -> None:
         self._admin = admin
         self._partitions = {*partitions}
+        # The items in the topics' lists that throttle these partitions.
         self._entries = entries_of(
             self._partitions, self._read_throttled_replicas({t for t, _ in partitions})
         )
@@ -57,17 +58,20 @@ class MoveThrottle:
         from ottla.client.configs import ConfigChange, ConfigOperation
 
         copying = [move for move in copying if move.adding]
+        # If a reassignment is throttled already, the brokers' rates belong to reassignments and may
+        # be replaced.
         is_shared = bool(self._entries) or bool(self._entries_of_other_reassignments())
-        wanted = wanted_entries(copying)
-        missing = missing_entries(
-            wanted, self._read_throttled_replicas({throttled.topic for throttled in wanted})
+        needed_entries = wanted_entries(copying)
+        entries_to_add = missing_entries(
+            needed_entries,
+            self._read_throttled_replicas({throttled.topic for throttled in needed_entries}),
         )
-        self._change_throttled_replicas(missing, ConfigOperation.APPEND)
-        self._entries += missing
-        live = self._live_broker_ids()
+        self._change_throttled_replicas(entries_to_add, ConfigOperation.APPEND)
+        self._entries += entries_to_add
+        live_ids = self._live_broker_ids()
         for broker_id in sorted({b for move in copying for b in (*move.adding, *move.others)}):
             existing_rates = (
-                self._broker_rates(broker_id) if broker_id in live and not is_shared else {}
+                self._broker_rates(broker_id) if broker_id in live_ids and not is_shared else {}
             )
             for name, value in existing_rates.items():
                 if value != str(rate):
@@ -100,15 +104,15 @@ class MoveThrottle:
         self._rates.clear()
         self._change_throttled_replicas(self._entries, ConfigOperation.SUBTRACT)
         for topic in sorted({throttled.topic for throttled in self._entries}):
-            empty = [
+            empty_lists = [
                 name
                 for name, value in self._read_throttled_replicas({topic})[topic].items()
                 if not value
             ]
-            if empty:
+            if empty_lists:
                 self._admin.alter_configs(
                     _topic_resource(topic),
-                    [ConfigChange(name, ConfigOperation.DELETE) for name in empty],
+                    [ConfigChange(name, ConfigOperation.DELETE) for name in empty_lists],
                 )
         self._entries = []
 
@@ -118,8 +122,11 @@ class MoveThrottle:
             (reassignment.topic, reassignment.index)
             for reassignment in self._admin.list_reassignments()
         }
-        others = ongoing - self._partitions
-        return entries_of(others, self._read_throttled_replicas({topic for topic, _ in others}))
+        other_partitions = ongoing - self._partitions
+        return entries_of(
+            other_partitions,
+            self._read_throttled_replicas({topic for topic, _ in other_partitions}),
+        )
 
     def _change_throttled_replicas(self, changes: Iterable[ListEntries], operation: int) -> None:
         from ottla.client.configs import ConfigChange, ConfigOperation

@@ -3,6 +3,10 @@
 A *move* is the reassignment of one partition, and its *target* is the list of replicas that the
 partition should end up with. The command can be stopped at any time and run again. The cluster
 continues the moves meanwhile, and the next run skips the moves that are done.
+
+A `Copying` describes one move: its partition, the replicas that it adds, and the original ones. A
+cluster *has goals* if its controller can throttle the moves by itself. Otherwise this process does
+that (own_mover.py).
 """
 
 from __future__ import annotations
@@ -74,12 +78,14 @@ def _check_replicas(admin: Admin, targets: Targets) -> None:
     """
     for _ in range(LAST_LOOKS_MAX):
         replicas = _current_replicas(admin, targets)
-        wrong = [f"{key[0]}-{key[1]}" for key in sorted(targets) if replicas[key] != targets[key]]
-        if not wrong:
+        misplaced = [
+            f"{key[0]}-{key[1]}" for key in sorted(targets) if replicas[key] != targets[key]
+        ]
+        if not misplaced:
             return
         time.sleep(POLL_SECONDS)
     raise MoveError(
-        f"the replicas of {named('partition', wrong)} differ from the plan: somebody has "
+        f"the replicas of {named('partition', misplaced)} differ from the plan: somebody has "
         "cancelled or replaced these moves"
     )
 
@@ -90,24 +96,25 @@ def _wait_for_moves(admin: Admin, copying: list[Copying], *, explains: bool) -> 
     If `explains` is true, this also asks the controller why moves are delayed, and prints the
     reasons.
     """
+    # A `Measure` tracks one move. `there` is its copied bytes, and `whole` its total bytes.
     measures = [Measure(move) for move in copying]
     keys = {move.key for move in copying}
     sizes: dict[int, dict[tuple[str, int], int]] = {}
     polls_left = LAST_LOOKS_MAX
     with move_progress() as display:
         while True:
-            open_keys = keys & {
+            moving_keys = keys & {
                 (reassignment.topic, reassignment.index)
                 for reassignment in admin.list_reassignments()
             }
-            live = [b.broker_id for b in admin.describe_cluster().brokers if not b.fenced]
-            responded = latest_sizes(admin, live, sizes)
+            live_ids = [b.broker_id for b in admin.describe_cluster().brokers if not b.fenced]
+            responding_ids = latest_sizes(admin, live_ids, sizes)
             for measure in measures:
-                measure.note(sizes, responded, is_open=measure.copying.key in open_keys)
+                measure.note(sizes, responding_ids, is_open=measure.copying.key in moving_keys)
             copied_bytes = sum(measure.there for measure in measures)
             total_bytes = sum(measure.whole for measure in measures)
-            display.show(copied_bytes, total_bytes, len(keys) - len(open_keys), len(keys))
-            if not open_keys:
+            display.show(copied_bytes, total_bytes, len(keys) - len(moving_keys), len(keys))
+            if not moving_keys:
                 polls_left -= 1
                 if polls_left == 0 or all(measure.is_measured for measure in measures):
                     return copied_bytes

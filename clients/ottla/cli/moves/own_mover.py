@@ -46,12 +46,12 @@ def check_targets(admin: Admin, targets: Targets) -> None:
     }
     # Older releases of Kafka do not list brokers that are down, so a partition's current replicas
     # are accepted too.
-    known = {broker.broker_id for broker in admin.describe_cluster().brokers}
+    registered_ids = {broker.broker_id for broker in admin.describe_cluster().brokers}
     for (topic, index), target in sorted(targets.items()):
         if (topic, index) not in partitions:
             raise ConfigError(f"there is no partition {topic}-{index}")
-        if unknown := set(target).difference(known, partitions[topic, index].replicas):
-            raise ConfigError(f"{topic}-{index}: broker {min(unknown)} is not registered")
+        if unknown_ids := set(target).difference(registered_ids, partitions[topic, index].replicas):
+            raise ConfigError(f"{topic}-{index}: broker {min(unknown_ids)} is not registered")
 
 
 def plan_changes(admin: Admin, targets: Targets) -> list[Change]:
@@ -71,21 +71,21 @@ def moves(
     The caller waits for the moves inside the block.
     """
     check_targets(admin, targets)
-    ongoing = {
+    ongoing_targets = {
         (reassignment.topic, reassignment.index): reassignment.target
         for reassignment in admin.list_reassignments()
     }
-    wanted = {
+    targets_to_submit = {
         move.key: targets[move.key]
         for move in copying
-        if ongoing.get(move.key) != targets[move.key]
+        if ongoing_targets.get(move.key) != targets[move.key]
     }
     throttle = MoveThrottle(admin, targets)
     if rate is not None:
         throttle.begin(copying, rate)
     try:
-        if wanted:
-            admin.alter_reassignments(wanted)
+        if targets_to_submit:
+            admin.alter_reassignments(targets_to_submit)
     except ProtocolError:
         throttle.end()
         raise
@@ -112,6 +112,7 @@ def targets_for_broker(
     changes = _plan_drain_or_fill(layout, broker_id, is_drain=is_drain)
     if not dry_run and is_drain != (broker_id in layout.drained):
         _set_drained(admin, broker_id, drained=is_drain)
+        # Read the layout again, because replicas may have been placed before the flag changed.
         before, layout = layout, layout_of(admin)
         if (layout.topics, layout.ongoing) != (before.topics, before.ongoing):
             changes = _plan_drain_or_fill(layout, broker_id, is_drain=is_drain)

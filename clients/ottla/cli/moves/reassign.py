@@ -156,17 +156,18 @@ def plan(
     from ottla.core.reassignment.plan_file import plan_text
     from ottla.core.reassignment.planner import Wishes
 
-    named = None if brokers is None else parse_ids(brokers, "--brokers")
+    named_ids = None if brokers is None else parse_ids(brokers, "--brokers")
     with common.admin(bootstrap) as admin:
         layout = layout_of(admin)
         if not topics:
-            left_out = () if named is None else {*layout.live_ids} - named
-            check_all_topics_visible(admin, layout, [*(drain or ()), *left_out])
+            excluded_ids = () if named_ids is None else {*layout.live_ids} - named_ids
+            check_all_topics_visible(admin, layout, [*(drain or ()), *excluded_ids])
     if layout.hidden_topics and not topics:
         note("warning: the plan leaves out the topics that you may not describe.")
-    if named is not None:
+    if named_ids is not None:
         layout = replace(layout, drained=frozenset())
-    ids = (frozenset(layout.live_ids) if named is None else named) - {*(drain or ())}
+    ids = (frozenset(layout.live_ids) if named_ids is None else named_ids) - {*(drain or ())}
+    # `Wishes` are the planner's options. With `keep`, only replicas that must move are moved.
     wishes = Wishes(replication_factor, keep=bool(drain))
     changes = plan_for(layout, topics or (), ids, wishes)
     if out is not None:
@@ -247,8 +248,8 @@ def run_plan(
 
     rate = parse_throttle(throttle)
     with common.admin(bootstrap) as admin:
-        moved = carry_out(admin, targets, rate) if targets else 0
-    show_done(len(targets), moved, json_output=json_output)
+        moved_bytes = carry_out(admin, targets, rate) if targets else 0
+    show_done(len(targets), moved_bytes, json_output=json_output)
 
 
 def parse_throttle(text: str | None) -> int | None:
@@ -281,7 +282,7 @@ def status(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -
         move_status = admin.move_status() if not json_output and admin.has_goals() else None
     rows = []
     for reassignment in ongoing:
-        others = tuple(
+        original_replicas = tuple(
             broker for broker in reassignment.replicas if broker not in reassignment.adding
         )
         rows.append(
@@ -289,7 +290,12 @@ def status(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -
                 reassignment,
                 *copied(
                     logs.sizes,
-                    Copying(reassignment.topic, reassignment.index, reassignment.adding, others),
+                    Copying(
+                        reassignment.topic,
+                        reassignment.index,
+                        reassignment.adding,
+                        original_replicas,
+                    ),
                 ),
             )
         )
@@ -413,8 +419,8 @@ def cancel(
         if indexes and goals:
             # While cancelling, the controller has withdrawn each goal that would restart the moves.
             # Find these goals, in order to report them.
-            remaining = _active_goals(admin)
-            goals = [goal for goal in goals if goal not in remaining]
+            remaining_goals = _active_goals(admin)
+            goals = [goal for goal in goals if goal not in remaining_goals]
         cancelled = [key for key in ongoing if key not in refused]
         if cancelled and execute:
             _check_cancelled(admin, cancelled)
@@ -524,9 +530,9 @@ def give_up(
             confirm(lines, f"Give up these records of broker {broker_id}")
         partitions = [(loss.topic, loss.partition) for loss in losses]
         admin.give_up_replicas(broker_id, partitions, validate_only=not execute)
-        hosted = set(admin.broker_holdings(broker_id).partitions)
+        hosted_partitions = set(admin.broker_holdings(broker_id).partitions)
     replicas = [f"{loss.topic}-{loss.partition}" for loss in losses if loss.folder is None]
-    if execute and hosted.intersection(replicas):
+    if execute and hosted_partitions.intersection(replicas):
         raise ConfigError("a partition has changed meanwhile, and keeps its replica: try again")
     if json_output:
         print_json({"broker": broker_id, "losses": [*map(asdict, losses)], "executed": execute})

@@ -149,13 +149,13 @@ def init(
         {URL_SETTING: archive} if archive else {}
     )
     cluster_id = uuid_text(random_uuid(random.SystemRandom()))
-    counts = _broker_counts(names, brokers, cores)
-    plan = Plan(cluster_id, port, days).with_added(names, racks or (), controllers, counts)
+    broker_counts = _broker_counts(names, brokers, cores)
+    plan = Plan(cluster_id, port, days).with_added(names, racks or (), controllers, broker_counts)
     with _open_cluster_folder(out) as folder:
         if folder.exists():
-            with folder.locked() as stored:
-                plan = dataclasses.replace(plan, cluster_id=stored.cluster_id)
-                if plan != stored or not folder.has(node_settings, env_file):
+            with folder.locked() as stored_plan:
+                plan = dataclasses.replace(plan, cluster_id=stored_plan.cluster_id)
+                if plan != stored_plan or not folder.has(node_settings, env_file):
                     raise ConfigError(
                         f"{out} has a cluster with other machines or settings; change it with "
                         "'ottla deploy add', 'resize' or 'update', or choose another --out"
@@ -230,14 +230,16 @@ def add(
       ottla deploy add kafka-4
     """
     names = [*map(parse_host, hosts)]
-    with _open_cluster_folder(out) as folder, folder.locked() as before:
-        plan = before.with_added(names, racks or (), brokers=_broker_counts(names, brokers, cores))
+    with _open_cluster_folder(out) as folder, folder.locked() as old_plan:
+        plan = old_plan.with_added(
+            names, racks or (), brokers=_broker_counts(names, brokers, cores)
+        )
         folder.check_retention(plan)
         folder.write(plan)
     added = [*map(plan.machine, names)]
     summary = " ".join(
         f"{machine.host} is node "
-        f"{machine.node_id}{' already' if machine in before.machines else ''}."
+        f"{machine.node_id}{' already' if machine in old_plan.machines else ''}."
         for machine in added
     )
     _show_result(folder, plan, summary + _brokers_and_ports(plan, added), added, json_output)
@@ -263,15 +265,15 @@ def resize(
     names = [*map(parse_host, hosts)]
     if not (counts := _broker_counts(names, brokers, cores)):
         raise typer.BadParameter("add --brokers or --cores")
-    with _open_cluster_folder(out) as folder, folder.locked() as before:
-        plan = before.with_resized(names, counts)
+    with _open_cluster_folder(out) as folder, folder.locked() as old_plan:
+        plan = old_plan.with_resized(names, counts)
         folder.check_retention(plan)
         folder.write(plan)
     resized = [*map(plan.machine, names)]
     summary = f"Updated {out}.{_brokers_and_ports(plan, resized)}"
     removed_ids: list[int] = []
     for machine in resized:
-        former_ids = before.machine(machine.host).broker_ids
+        former_ids = old_plan.machine(machine.host).broker_ids
         removed_ids.extend(former_ids[machine.brokers :])
     if removed_ids:
         summary += (
@@ -308,6 +310,7 @@ def replace(
     execute = is_executed(dry_run, execute, by_default=True)
     old, new = parse_host(old), parse_host(new or old)
     with _open_cluster_folder(out) as folder, folder.locked() as plan:
+        # `dead` stays None if an earlier run has already stored this replacement.
         successor, dead = plan.find(new), None
         if plan.find(old) or successor is None or successor.replaces != old:
             dead = plan.machine(old)
@@ -460,8 +463,12 @@ def _brokers_and_ports(plan: Plan, machines: Sequence[Machine]) -> str:
     lines = ""
     for machine in machines:
         if machine.brokers > 1:
-            firsts = (plan.port, plan.port + HTTP_PORT_DISTANCE, plan.port + INTERNAL_PORT_DISTANCE)
-            ports = ", ".join(f"{first}-{first + machine.brokers - 1}" for first in firsts)
+            first_ports = (
+                plan.port,
+                plan.port + HTTP_PORT_DISTANCE,
+                plan.port + INTERNAL_PORT_DISTANCE,
+            )
+            ports = ", ".join(f"{first}-{first + machine.brokers - 1}" for first in first_ports)
             lines += f"\n{machine.host} runs {_broker_names(machine.broker_ids)} on ports {ports}."
     return lines
 

@@ -2,6 +2,8 @@
 
 A *local cluster* is one that `ottla up` runs on this machine. The command reads the partitions'
 leaders and the active controller before and after the kill, and prints what has changed.
+
+`with_cluster` adds the options that select this cluster to the commands quoted in a text.
 """
 
 from __future__ import annotations
@@ -86,17 +88,21 @@ def describe_failover(node_id: int, before: Leaders | None, after: Leaders) -> I
     """Yield a sentence for the active controller, and one for each broker that took over."""
     is_same = before is not None and before.controller_id == after.controller_id
     yield f"Node {after.controller_id} is {'still' if is_same else 'now'} the active controller."
-    led = _partitions_led_by(node_id, before, after)
+    led_partitions = _partitions_led_by(node_id, before, after)
     if before is None:
         yield with_cluster("The earlier leaders are unknown. 'ottla status' shows the new ones.")
-    elif not led:
+    elif not led_partitions:
         yield f"Broker {node_id} led no partition."
-    successors = {after.partitions[partition] for partition in led}
+    successors = {after.partitions[partition] for partition in led_partitions}
     for successor in sorted(successors, key=lambda broker_id: (broker_id is None, broker_id)):
-        taken = [partition for partition in led if after.partitions[partition] == successor]
-        names = [f"{topic}-{index}" for topic, index in taken if topic not in after.internal_topics]
+        taken_over = [
+            partition for partition in led_partitions if after.partitions[partition] == successor
+        ]
+        names = [
+            f"{topic}-{index}" for topic, index in taken_over if topic not in after.internal_topics
+        ]
         parts = [named("partition", names)] if names else []
-        if internal := len(taken) - len(names):
+        if internal := len(taken_over) - len(names):
             parts.append(f"{internal} internal partition{'s' if internal > 1 else ''}")
         if successor is None:
             yield f"No broker leads {', and '.join(parts)}: no other replica is in sync."

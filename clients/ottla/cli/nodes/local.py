@@ -83,29 +83,30 @@ def down(
     existing_cluster(data)
     with locked(data):
         cluster = existing_cluster(data)
-        running = cluster.running()
-        clean = cluster.stop_all()
+        running_ids = cluster.running()
+        stopped_cleanly = cluster.stop_all()
+        # A hidden node runs in a container or on another machine, so it cannot be stopped here.
         if hidden := cluster.hidden():
             raise OttlaError(
                 f"node {', '.join(map(str, hidden))} runs in a container or on another machine; "
                 "stop it there"
             )
-        elsewhere = cluster.log_directories_elsewhere()
+        outside_directories = cluster.log_directories_elsewhere()
         if delete:
             cluster.delete()
     if json_output:
-        print_json_line({"stopped": running, "clean": clean, "deleted": delete})
+        print_json_line({"stopped": running_ids, "clean": stopped_cleanly, "deleted": delete})
         return
     out = console()
-    count = "1 broker" if len(running) == 1 else f"{len(running)} brokers"
-    stopped = f"{count} stopped" if running else "no broker was running"
+    count = "1 broker" if len(running_ids) == 1 else f"{len(running_ids)} brokers"
+    stopped = f"{count} stopped" if running_ids else "no broker was running"
     deleted = f"the cluster in {data}" if data.exists() else data
     data_text = f"{deleted} is deleted" if delete else f"the data stays in {data}"
     out.print(f"{stopped}; {data_text}.", soft_wrap=True, markup=False)
-    if delete and elsewhere:
-        places = ", ".join(map(str, elsewhere))
+    if delete and outside_directories:
+        places = ", ".join(map(str, outside_directories))
         out.print(f"These folders of log.dirs stay: {places}.", soft_wrap=True, markup=False)
-    if not clean:
+    if not stopped_cleanly:
         out.print("A broker had to be killed; its log is checked at the next start.")
 
 

@@ -165,6 +165,8 @@ def started_cluster(
     """Start the cluster, and yield it with the seconds that the start took.
 
     With `detach`, the cluster keeps running after the `with` block.
+
+    `chosen` has the settings of --set, and `of_archive` those of --archive and --archive-lag.
     """
     from ottla.tools.local.launcher import shared_launcher
 
@@ -178,9 +180,10 @@ def started_cluster(
     from ottla.tools.local.first_start import left_as_found, missing_folders
 
     signal.signal(signal.SIGTERM, _raise_interrupt)
-    missing = missing_folders(data)
+    absent_folders = missing_folders(data)
     with contextlib.ExitStack() as stack:
-        with locked(data), left_as_found(data, missing):
+        # If the first start fails, `left_as_found` removes what that start has created.
+        with locked(data), left_as_found(data, absent_folders):
             cluster = _cluster_to_start(
                 data, brokers, port, chosen, of_archive, detach=detach, secure=secure
             )
@@ -203,11 +206,11 @@ def started_cluster(
 def _warn_of_ephemeral_port(port: int | None, brokers: int) -> None:
     from ottla.tools.local.plan import EPHEMERAL_PORT_MIN, HTTP_PORT_DISTANCE
 
-    highest = EPHEMERAL_PORT_MIN - HTTP_PORT_DISTANCE - brokers
-    if port is not None and port > highest:
+    port_max = EPHEMERAL_PORT_MIN - HTTP_PORT_DISTANCE - brokers
+    if port is not None and port > port_max:
         note(
             f"warning: Linux uses the ports from {EPHEMERAL_PORT_MIN} on for outgoing connections, "
-            f"so a restart can find one of them taken; a --port up to {highest} avoids that."
+            f"so a restart can find one of them taken; a --port up to {port_max} avoids that."
         )
 
 
@@ -251,23 +254,25 @@ def _cluster_to_start(
     cluster = LocalCluster.load(data)
     old_settings = {} if cluster is None else cluster.plan.settings
     options = ["--set"] if node_settings else []
-    if changed := {
+    if archive_changes := {
         name: value for name, value in archive_settings.items() if old_settings.get(name) != value
     }:
-        options.append("--archive" if URL_SETTING in changed else "--archive-lag")
-        node_settings = node_settings | changed
+        options.append("--archive" if URL_SETTING in archive_changes else "--archive-lag")
+        node_settings = node_settings | archive_changes
     if cluster is None:
         nodes = plan_ports(brokers or DEFAULT_BROKERS, port or DEFAULT_PORT)
         cluster_id = uuid_text(random_uuid(random.SystemRandom()))
         plan = ClusterPlan(cluster_id, nodes, node_settings, secure)
         LocalCluster(data, plan).check_ports_free()
         _check_settings(plan, data, options)
-        create_archive(changed.get(URL_SETTING, ""))
+        create_archive(archive_changes.get(URL_SETTING, ""))
         return LocalCluster.create(data, plan)
     plan = cluster.plan
-    requested = (brokers or len(plan.nodes), port or plan.nodes[0].client_port)
+    count_and_port = (brokers or len(plan.nodes), port or plan.nodes[0].client_port)
     becomes_secure = secure and not plan.secure
-    is_unchanged = requested == (len(plan.nodes), plan.nodes[0].client_port) and not node_settings
+    is_unchanged = (
+        count_and_port == (len(plan.nodes), plan.nodes[0].client_port) and not node_settings
+    )
     if cluster.running() and (len(cluster.running()) == len(plan.nodes)):
         if detach and is_unchanged and not becomes_secure:
             return cluster  # The cluster already runs as requested.
@@ -275,20 +280,20 @@ def _cluster_to_start(
             f"the cluster in {data} already runs at {plan.bootstrap}; stop it with 'ottla down', "
             "or choose another folder with --data and other ports with --port"
         )
-    if requested[1] != plan.nodes[0].client_port:
+    if count_and_port[1] != plan.nodes[0].client_port:
         if cluster.running():
             raise OttlaError("some nodes of the cluster run; stop them before you change the ports")
-        plan = moved(plan, requested[1])
-    plan = grown(plan, requested[0], plan.nodes[0].client_port)
+        plan = moved(plan, count_and_port[1])
+    plan = grown(plan, count_and_port[0], plan.nodes[0].client_port)
     plan = replace(plan, settings={**plan.settings, **node_settings})
     _check_settings(plan, data, options)
-    if URL_SETTING in changed:
+    if URL_SETTING in archive_changes:
         if cluster.running():
             raise OttlaError(
                 "some nodes of the cluster run; stop them before you change the archive"
             )
         change_archive(
-            str(old_settings.get(URL_SETTING, "")), changed[URL_SETTING], plan.cluster_id
+            str(old_settings.get(URL_SETTING, "")), archive_changes[URL_SETTING], plan.cluster_id
         )
     if becomes_secure:
         _create_administrator(cluster)
@@ -353,16 +358,16 @@ def _start_nodes(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
     from ottla.tools.local.lost_voters import add_lost_voters, start_lost_voters
 
     node_ids = {node.node_id for node in cluster.plan.nodes}
-    waiting = set(node_ids)
+    unready_ids = set(node_ids)
     security: Security | None = None
     is_full_restart = not cluster.running() and any(map(cluster.is_initialised, node_ids))
 
     def is_ready() -> bool:
         for node in cluster.plan.nodes:
-            if node.node_id in waiting:
+            if node.node_id in unready_ids:
                 if brokers_seen(cluster.plan.address(node.node_id), security=security) < node_ids:
                     return False
-                waiting.discard(node.node_id)
+                unready_ids.discard(node.node_id)
         return True
 
     with spinner(f"Starting {len(node_ids)} broker{'s' if len(node_ids) > 1 else ''}", quiet=quiet):
@@ -370,9 +375,9 @@ def _start_nodes(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
         cluster.start_all(tied=tied)
         security = cluster.security
         cluster.wait_ready(is_ready, READY_SECONDS_MAX)
-        replaced = add_lost_voters(cluster)
+        restored_voter_ids = add_lost_voters(cluster)
         leaderless = rebalance_leaders(cluster) if is_full_restart else []
-    for node_id in [] if quiet else replaced:
+    for node_id in [] if quiet else restored_voter_ids:
         console().print(f"Node {node_id} had lost its metadata, and has copied it from the others.")
     if leaderless:
         more = f" and {len(leaderless) - 1:,} more" if len(leaderless) > 1 else ""
@@ -395,6 +400,7 @@ def _warn_if_archive_unwritten(cluster: LocalCluster) -> None:
             except OttlaError as error:
                 note(f"warning: nothing is backed up yet: {error}")
                 return
+            # The generation numbers the manifests, so a manifest has been written.
             if status.generation:
                 return
             if status.obstacle is not None:

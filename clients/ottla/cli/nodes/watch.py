@@ -37,14 +37,14 @@ def watch_until_interrupted(cluster: LocalCluster, *, quiet: bool) -> None:
     finally:
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # a second Ctrl-C must not leave nodes running
         with spinner("Stopping", quiet=quiet):
-            clean = _stop_nodes(cluster)
+            stopped_cleanly = _stop_nodes(cluster)
         signal.signal(signal.SIGINT, signal.default_int_handler)
     if not interrupted and (reason := cluster.why_all_ended()):
         raise OttlaError(reason)
     if quiet:
         return
     cause = "Stopped" if interrupted else "Another command stopped the cluster"
-    note = "" if clean else " A broker had to be killed."
+    note = "" if stopped_cleanly else " A broker had to be killed."
     data_text = (
         f"the data stays in {cluster.directory}"
         if cluster.exists_in(cluster.directory)

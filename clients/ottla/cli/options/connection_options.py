@@ -76,14 +76,14 @@ TlsKeyOption = Annotated[str | None, _option("--tls-key", "FILE", "Its key as a 
 
 def remember(options: dict[str, Any]) -> None:
     """Store the connection options that precede the command. None and False mean not given."""
-    given = {name: value for name, value in options.items() if value}
-    target.typed = cast("ClusterSettings", given)
+    given_options = {name: value for name, value in options.items() if value}
+    target.typed = cast("ClusterSettings", given_options)
     next_steps.own_options.clear()
 
 
 def add_to_commands(group: Any) -> None:
     """Add the group's connection options to each of its commands that connects to a cluster."""
-    shared = [
+    shared_options = [
         option for option in group.params if getattr(option, "rich_help_panel", None) == PANEL
     ]
     for command in _leaf_commands(group):
@@ -91,9 +91,11 @@ def add_to_commands(group: Any) -> None:
             if parameter.name in ("bootstrap", "data"):
                 parameter.callback = next_steps.remember
         if any(parameter.name == "bootstrap" for parameter in command.params):
-            taken = {option for parameter in command.params for option in parameter.opts}
+            taken_names = {option for parameter in command.params for option in parameter.opts}
             command.params += [
-                _copy_for_command(option) for option in shared if taken.isdisjoint(option.opts)
+                _copy_for_command(option)
+                for option in shared_options
+                if taken_names.isdisjoint(option.opts)
             ]
 
 

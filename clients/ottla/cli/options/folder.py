@@ -64,6 +64,7 @@ def chosen_cluster(
 
 def running_bootstrap(cluster: LocalCluster) -> str:
     """Return the bootstrap addresses of a cluster. Raises OttlaError if no node runs."""
+    # A hidden node is one that runs in a container or on another machine.
     if not cluster.running() and not cluster.hidden():
         raise OttlaError("the cluster is stopped; start it with 'ottla up'")
     return cluster.plan.bootstrap

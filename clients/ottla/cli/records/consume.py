@@ -59,8 +59,10 @@ _ISOLATION: dict[IsolationChoice, Isolation] = {
 
 
 class Command(plain_help.Command):
-    """Refuses a word after a flag if other commands give that flag a value. The word would become
-    a further topic."""
+    """Parses the arguments, and rejects a value after --key or -f, which are flags here.
+
+    Other commands give these options a value, which this command would mistake for a further topic.
+    """
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         hint = "it has no value here, and prints the keys; to find a key, use --with-key KEY"
@@ -307,7 +309,7 @@ def consume(
     if not topics and not patterns:
         raise typer.BadParameter("name a topic, or use --pattern", param_hint="TOPIC")
     with units.usage_errors("--pattern"):
-        compiled = [compile_pattern(pattern) for pattern in patterns or ()]
+        compiled_patterns = [compile_pattern(pattern) for pattern in patterns or ()]
     if format_text == "json":  # as in rpk
         format_text, json_output = None, True
     for other, is_used in (("--json", json_output), ("--key", key)):
@@ -352,23 +354,23 @@ def consume(
     with until_interrupted() as interrupted, Cluster(target.bootstrap, options) as cluster:
         # Compare several brokers' metadata, and use the newest. Stale metadata could point to a
         # replaced leader, which would report end offsets that are too low.
-        cluster.confirm(None if compiled else topics, required=False)
-        decoder = (
+        cluster.confirm(None if compiled_patterns else topics, required=False)
+        decoder_for = (
             _decoder_factory(cluster, target, schema, registry) if decode or has_filter else None
         )
 
         @cache
         def filter_for(topic: str) -> Filter | None:
-            if decoder is None or not has_filter:
+            if decoder_for is None or not has_filter:
                 return None
-            return _build_filter(decoder(topic), with_key, contains, where, filters)
+            return _build_filter(decoder_for(topic), with_key, contains, where, filters)
 
-        selection = TopicSelection(cluster, topics, compiled)
-        if decoder is not None:  # report a wrong schema or filter before anything is read
-            decoder(selection.names[0])
+        selection = TopicSelection(cluster, topics, compiled_patterns)
+        if decoder_for is not None:  # report a wrong schema or filter before anything is read
+            decoder_for(selection.names[0])
             filter_for(selection.names[0])
         printer = RecordPrinter(
-            decoder if decode else None,
+            decoder_for if decode else None,
             with_key=key,
             as_json=json_output,
             record_format=record_format,
@@ -390,23 +392,31 @@ def consume(
         if group is not None:
             consume_in_group(session, group, from_beginning=from_beginning, to_end=to_end)
             return
-        counts = [len(partitions_of(session, name, None)) for name in selection.names]
-        for name, count in zip(selection.names, counts, strict=True):
+        partition_counts = [len(partitions_of(session, name, None)) for name in selection.names]
+        for name, count in zip(selection.names, partition_counts, strict=True):
             if partition is not None and partition >= count:
                 raise typer.BadParameter(
                     f"topic '{name}' has partitions 0–{count - 1}", param_hint="--partition"
                 )
         has_end = to_end or until is not None or (last is not None and not follow)
+        # Print the stored records first, and then new ones unless the options set an end.
         if has_end or start is not None or last is not None or (has_filter and from_beginning):
-            first, stop = (
-                _parse_position_option("--from", start, counts),
-                _parse_position_option("--until", until, counts),
+            start_position, end_position = (
+                _parse_position_option("--from", start, partition_counts),
+                _parse_position_option("--until", until, partition_counts),
             )
             starts: dict[TopicPartition, int] = {}
             for name in selection.names:
                 indexes = partitions_of(session, name, partition)
                 starts |= consume_stored(
-                    session, name, indexes, first, stop, offset, last, follows=not has_end
+                    session,
+                    name,
+                    indexes,
+                    start_position,
+                    end_position,
+                    offset,
+                    last,
+                    follows=not has_end,
                 )
                 if interrupted or session.left == 0:
                     break
@@ -418,9 +428,9 @@ def consume(
             follow_offsets(session, partition, start_offsets(session, partition, offset), None)
         else:
             follow_from(session, partition, from_beginning=from_beginning)
-        if decoder is not None:
+        if decoder_for is not None:
             for name in selection.names:
-                printer.warn(decoder(name).warning)
+                printer.warn(decoder_for(name).warning)
 
 
 def _decoder_factory(

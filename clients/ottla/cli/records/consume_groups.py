@@ -19,22 +19,24 @@ def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_e
         session, group, "earliest" if from_beginning or to_end else "latest"
     ) as consumer:
         consumer.subscribe(session.topics.names)
-        ends = {}
+        end_offsets = {}
         if to_end:
-            latest = {
+            end_queries = {
                 (topic, partition.index): int(OffsetSpec.LATEST)
                 for topic in session.topics.names
                 for partition in session.cluster.topic(topic).partitions
             }
-            listed = list_offsets(session.cluster, latest, ISOLATION_LEVELS[session.isolation])
-            ends = {key: result.offset or 0 for key, result in listed.items()}
+            listed_offsets = list_offsets(
+                session.cluster, end_queries, ISOLATION_LEVELS[session.isolation]
+            )
+            end_offsets = {key: result.offset or 0 for key, result in listed_offsets.items()}
         for records in polls(session, consumer.poll):
             for record in records:
                 session.show(record)
             flush()
             positions = consumer.positions()
             if to_end and all(
-                positions.get(key, -1) >= ends.get(key, 0) for key in consumer.assignment()
+                positions.get(key, -1) >= end_offsets.get(key, 0) for key in consumer.assignment()
             ):
                 return
             if not to_end and session.topics.refresh():

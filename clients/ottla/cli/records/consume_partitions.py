@@ -39,6 +39,9 @@ def consume_stored(
     `indexes` are the partitions to read. `start`, `until`, `offset` and `last` are the values of
     --from, --until, --offset and --last. `follows` is true if the caller goes on to print new
     records, starting at the returned offsets.
+
+    `session.left` is how many records may still be printed. `log.held_back` counts the offsets of
+    each partition that an open transaction hides.
     """
     from ottla.cli.records.stored_records import StoredRecords
     from ottla.client.model import ISOLATION_LEVELS
@@ -135,7 +138,7 @@ def follow_offsets(
                     session.show.warn(record_filter.decoder.warning)
             flush()
             if session.topics.refresh():
-                known = {**starts, **consumer.positions()}
+                known_offsets = {**starts, **consumer.positions()}
                 earliest = start_offsets(session, partition, OffsetSpec.EARLIEST)
-                starts = {key: known.get(key, first) for key, first in earliest.items()}
+                starts = {key: known_offsets.get(key, first) for key, first in earliest.items()}
                 consumer.assign(starts)

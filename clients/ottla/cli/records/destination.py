@@ -72,10 +72,10 @@ class Destination:
         timestamp_ms = record.timestamp_ms
         if timestamp_ms is not None and 0 <= timestamp_ms < self._expired_before_ms:
             self._expired_before_ms = 0
-            keep = f"ottla config set retention.ms=-1 --topic {self.topic}"
+            keep_command = f"ottla config set retention.ms=-1 --topic {self.topic}"
             note(
                 f"warning: some records are older than retention.ms of topic '{self.topic}', and "
-                f"may be deleted within minutes; '{keep}' keeps them"
+                f"may be deleted within minutes; '{keep_command}' keeps them"
             )
 
     def report(self) -> None:
@@ -108,6 +108,10 @@ class Destination:
         )
 
     def _read_settings(self) -> None:
+        """Warn if the topic replaces timestamps.
+
+        Otherwise note before which timestamp its retention deletes records.
+        """
         from ottla.client.configs import ConfigResource, ResourceKind
 
         try:

@@ -105,8 +105,8 @@ def print_letter(letter: ConsumerRecord, retried: Retried, *, as_json: bool) -> 
         if not name.endswith("exception-stacktrace")
     ]
     if stacktrace := read_failure(letter.headers).stacktrace:
-        traced = stacktrace.expandtabs(4).rstrip().replace("\r\n", "\n").split("\n")
-        lines += [f"  | {printable(line)}" for line in traced]
+        trace_lines = stacktrace.expandtabs(4).rstrip().replace("\r\n", "\n").split("\n")
+        lines += [f"  | {printable(line)}" for line in trace_lines]
     say("\n".join(lines))
 
 

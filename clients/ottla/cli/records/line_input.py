@@ -56,22 +56,22 @@ def read_lines(
     read.
     """
     pieces: list[bytes] = []
-    pending = 0
+    pending_bytes = 0
     while chunk := stream.read1(CHUNK_BYTES):
         on_read(len(chunk))
         first, newline, rest = chunk.partition(b"\n")
         pieces.append(first)
-        pending += len(first)
-        if pending > LINE_BYTES_MAX:
+        pending_bytes += len(first)
+        if pending_bytes > LINE_BYTES_MAX:
             raise OttlaError(f"a line has more than {LINE_BYTES_MAX} bytes; no broker accepts that")
         if newline:
             yield b"".join(pieces)
             *lines, last = rest.split(b"\n")
             yield from lines
-            pieces, pending = [last], len(last)
+            pieces, pending_bytes = [last], len(last)
         if not _is_readable(stream):
             on_idle()
-    if pending:
+    if pending_bytes:
         yield b"".join(pieces)
 
 

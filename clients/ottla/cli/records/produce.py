@@ -268,6 +268,7 @@ def produce(
         repartition=repartition,
         tombstone=tombstone,
     )
+    # A `Form` describes the input: its encoding and its line ends.
     form = Form(_parse_encoding(encoding))
     started = time.monotonic()
     target = find_target(bootstrap)
@@ -289,6 +290,7 @@ def produce(
                 _read_whole_input(stream, name, form.encoding, is_json=bool(subject))
             )
         elif is_file(stream):
+            # Check every line of the file before anything is sent.
             form = examine(stream, name, None, form.encoding, reader.read)
         try:
             single_record = single_record and reader.encoded(single_record)
@@ -308,6 +310,7 @@ def produce(
             if single_record is not None:
                 _send(producer, topic, single_record)
             else:
+                # `decided` passes the lines on, and determines whether they are records in JSON.
                 lines = reader.decided(lines_of(stream, form, producer.flush, progress))
                 skipped += _send_lines(producer, destination, lines, reader, stream)
             _flush_and_commit(producer)

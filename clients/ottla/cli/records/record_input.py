@@ -159,6 +159,7 @@ class RecordReader:
         return record
 
     def _detect_json_records(self, number: int, line: bytes) -> bool:
+        """Decide from the first line that is not blank whether the lines are records in JSON."""
         if self.separator is not None or self.tombstone:
             return False
         names = _json_field_names(line)

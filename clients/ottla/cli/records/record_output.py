@@ -27,6 +27,8 @@ class RecordPrinter:
 
     A pipe or a file receives the bytes unchanged. A terminal receives text with escaped control
     characters, since whoever produced a record could otherwise control the terminal.
+
+    A `Shown` is a decoded key or value. Its `note` explains why decoding failed, if it did.
     """
 
     def __init__(

@@ -36,14 +36,15 @@ class CommandSchemas(SchemaSource):
                     self._client = registry_of(self._target)
                 except NoRegistryError:
                     raise refusal from None
-        known = {
+        loaded_versions = {
             (version.subject, version.version, version.id) for version in schemas.all_versions()
         }
+        # `place` is how far `schemas` has read the registry's topic. It stays the same here.
         log_id, offset = place = schemas.place
         records = [
             (offset, schema_key(version.fields), json.dumps(version.fields).encode())
             for version in self._client.schemas(deleted=True)
-            if (version.subject, version.version, version.id) not in known
+            if (version.subject, version.version, version.id) not in loaded_versions
         ]
         schemas.add(place, log_id, records, offset)
         return not schemas.is_full

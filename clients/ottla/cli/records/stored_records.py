@@ -22,6 +22,8 @@ class StoredRecords:
     """Reads the stored records of a topic. `ranges` has the offsets that are left to read.
 
     The ranges are fixed at the start, so the read ends even if producers are faster.
+
+    `wanted` selects the records, or is None for all. A `Scan` reads the ranges in limited steps.
     """
 
     def __init__(
@@ -50,17 +52,17 @@ class StoredRecords:
         not work, because compaction and transactions leave gaps in the offsets. To limit memory,
         only the offsets are kept, and `read` fetches the records again.
         """
-        newest: dict[int, range] = {}
+        newest_ranges: dict[int, range] = {}
         scan = Scan(self._log, self.ranges, self._filter, newest_first=True)
         while count and not scan.is_done:
             # The step has no time limit. A step that ran out of time could return an older match
             # before it has found a newer one.
             for record in scan.step(min(count, _STEP_RECORDS), seconds=math.inf):
-                newer = newest.get(record.partition)
-                stop = record.offset + 1 if newer is None else newer.stop
-                newest[record.partition] = range(record.offset, stop)
+                range_so_far = newest_ranges.get(record.partition)
+                stop = record.offset + 1 if range_so_far is None else range_so_far.stop
+                newest_ranges[record.partition] = range(record.offset, stop)
                 count -= 1
-        self.ranges = newest
+        self.ranges = newest_ranges
 
     def read(self, count: int | None) -> Iterator[list[ConsumerRecord]]:
         """Yield up to `count` records in batches, oldest first."""

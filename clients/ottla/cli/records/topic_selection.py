@@ -52,9 +52,9 @@ class TopicSelection:
         """
         if not self._patterns or self._cluster.now_ms() - self._listed_ms < REFRESH_MS:
             return False
-        before, self.names = self.names, self._list_topics() or self.names
+        previous_names, self.names = self.names, self._list_topics() or self.names
         self._listed_ms = self._cluster.now_ms()
-        return self.names != before
+        return self.names != previous_names
 
     def _list_topics(self) -> list[str]:
         cluster, matching = self._cluster, []

@@ -259,6 +259,7 @@ def prune(
 
 
 def _retention_notes(backup: BackupStatus) -> list[str]:
+    """Return sentences about the expired points that the archive keeps, and the status's notes."""
     expired = counted(len(backup.expired_points), "expired restore point")
     return [f"{expired} can still be undeleted."] * bool(backup.expired_points) + [*backup.notes]
 
@@ -310,6 +311,7 @@ def take_over(
 
 
 def _print_changes(changes: list[str], if_none: str, executed: bool, json_output: bool) -> None:
+    """Print the sentences in `changes`, or `if_none` if there are none."""
     if json_output:
         print_json({"changes": changes, "executed": executed})
         return
@@ -335,8 +337,8 @@ def release(
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         names = admin.release_restores(topics or (), validate_only=True)
-        reported = {restore.name: restore.expired for restore in admin.restore_progress()}
-        expired = {name: reported.get(name) for name in names}
+        expiry_by_topic = {restore.name: restore.expired for restore in admin.restore_progress()}
+        expired = {name: expiry_by_topic.get(name) for name in names}
         lines = [f"{name}: {expiry_text(expiry)}." for name, expiry in expired.items()]
         if executed and must_ask(yes):
             confirm(lines, "Release")

@@ -292,10 +292,12 @@ def status(
         raise typer.BadParameter("name the link of these topics", param_hint="--topic")
     lag_ms_max = round(lag_max * 1000)
     with common.admin(bootstrap) as admin:
-        read = partial(_read_statuses, admin, name, topics or ())
+        read_statuses = partial(_read_statuses, admin, name, topics or ())
         if watch:
-            mirror_view.watch(read, json_output)
-        statuses = _wait_until_caught_up(read, lag_ms_max, timeout) if wait else read()
+            mirror_view.watch(read_statuses, json_output)
+        statuses = (
+            _wait_until_caught_up(read_statuses, lag_ms_max, timeout) if wait else read_statuses()
+        )
     if json_output:
         print_json(mirror_view.as_json(statuses))
     else:
@@ -381,7 +383,7 @@ def resume(
     """Continue a paused link. A stopped topic stops again if its cause remains."""
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
-        former = (
+        old_copies = (
             [topic for topic in admin.list_topics() if topic.name in (topics or ())]
             if copy_anew
             else []
@@ -390,7 +392,7 @@ def resume(
             name, topics or (), copy_anew=copy_anew, validate_only=not executed
         )
     _report_link(link, "resume", executed, json_output)
-    for topic in former if executed and not json_output else ():
+    for topic in old_copies if executed and not json_output else ():
         say(
             f"The old copy stays as '{stopped_name(topic.name, topic.topic_id)}' until you delete "
             "it."
@@ -444,7 +446,7 @@ def _read_statuses(admin: Admin, name: str | None, topics: Sequence[str]) -> lis
 
 
 def _wait_until_caught_up(
-    read: Callable[[], list[LinkStatus]], lag_ms_max: int, timeout: float | None
+    read_statuses: Callable[[], list[LinkStatus]], lag_ms_max: int, timeout: float | None
 ) -> list[LinkStatus]:
     """Wait until the links have caught up, and return their last status.
 
@@ -456,8 +458,8 @@ def _wait_until_caught_up(
     started = last_lagging_s = time.monotonic()
     try:
         while True:
-            statuses = read()
-            unready = [
+            statuses = read_statuses()
+            unready_links = [
                 status
                 for status in statuses
                 if status.has_failed or not status.has_caught_up(lag_ms_max)
@@ -465,18 +467,22 @@ def _wait_until_caught_up(
             if any(
                 (status.topics and not status.has_records(lag_ms_max))
                 or (status.is_syncing and not status.has_failed)
-                for status in unready
+                for status in unready_links
             ):
                 last_lagging_s = time.monotonic()
             if (
-                not unready
+                not unready_links
                 or time.monotonic() - last_lagging_s >= PATIENCE_SECONDS
-                or any(status.link.is_paused for status in unready)
-                or any(topic.state == STOPPED for status in unready for topic in status.topics)
+                or any(status.link.is_paused for status in unready_links)
+                or any(
+                    topic.state == STOPPED for status in unready_links for topic in status.topics
+                )
                 or (timeout is not None and time.monotonic() - started >= timeout)
             ):
                 return statuses
-            line(next(iter(unready[0].problems), "") or mirror_view.progress(unready[0]))
+            line(
+                next(iter(unready_links[0].problems), "") or mirror_view.progress(unready_links[0])
+            )
             time.sleep(POLL_SECONDS)
     finally:
         line.end()

@@ -87,18 +87,18 @@ def source_of(
     if config:
         described_address, base = read_client_properties(config)
     elif "cluster" in options:
-        named = named_cluster(options["cluster"])
-        described_address, options = named["bootstrap"], merged(options, named)
+        named_settings = named_cluster(options["cluster"])
+        described_address, options = named_settings["bootstrap"], merged(options, named_settings)
     if _normalized_addresses(described_address) & _normalized_addresses(target):
         raise ConfigError(
             f"{config or options['cluster']} describes the cluster that gets the link, not its "
             "source; choose the target with --bootstrap or --cluster, and the source with --from"
         )
     address = options.get("bootstrap", described_address)
-    checked, security = address and plain_address(address), security_from(options, base)
+    checked_address, security = address and plain_address(address), security_from(options, base)
     if "SSL://" in address.upper() and not security.tls:
         raise ConfigError("the source's address asks for TLS; add --from-tls or --from-tls-ca")
-    return checked, security
+    return checked_address, security
 
 
 def plain_address(text: str) -> str:

@@ -95,12 +95,15 @@ def promote(
         report = _call_for_report(
             partial(call, keep_offsets=keep_offsets, validate_only=not executed)
         )
-    earlier = {*report.earlier}
-    new = tuple(topic for topic in report.topics if topic.name not in earlier)
-    if report.obstacles and not new and not json_output:
+    # `report.earlier` names the topics that an earlier switch has opened already.
+    opened_earlier = {*report.earlier}
+    newly_opened = tuple(topic for topic in report.topics if topic.name not in opened_earlier)
+    if report.obstacles and not newly_opened and not json_output:
         note("Nothing was promoted, and the link continues as before.")
-    shown = replace(report, topics=new) if new or report.obstacles else report
-    _print_report_or_fail(report, _switch_lines(shown, executed), executed, json_output)
+    shown_report = (
+        replace(report, topics=newly_opened) if newly_opened or report.obstacles else report
+    )
+    _print_report_or_fail(report, _switch_lines(shown_report, executed), executed, json_output)
 
 
 def failover(
@@ -210,6 +213,7 @@ def _call_for_report(call: Callable[[], Report]) -> Report:
 def _print_report_or_fail(
     report: SwitchReport | ReverseReport, lines: Iterator[str], executed: bool, json_output: bool
 ) -> None:
+    """Print `lines` and the report's notes, or the report as JSON. Exit with 1 on obstacles."""
     if json_output:
         print_json({**asdict(report), "executed": executed and not report.obstacles})
     else:
@@ -227,6 +231,7 @@ def _print_report_or_fail(
 
 
 def _switch_lines(report: SwitchReport, executed: bool) -> Iterator[str]:
+    """Yield the sentences that describe a promotion or a failover."""
     if not report.topics:
         if not report.obstacles:
             yield "The link has no topic to open."
@@ -246,6 +251,7 @@ def _switch_lines(report: SwitchReport, executed: bool) -> Iterator[str]:
 
 
 def _loss_lines(topics: Sequence[PromotedTopic]) -> Iterator[str]:
+    """Yield the sentences about the records and transactions that a failover may lose."""
     yield "What may be missing (--json has the offsets of each partition):"
     for topic in topics:
         ends = [f"{end} in partition {index}" for index, end in enumerate(topic.end_offsets)]
@@ -268,8 +274,8 @@ def _loss_lines(topics: Sequence[PromotedTopic]) -> Iterator[str]:
                 f"  {topic.name}-{aborted.partition}: that of producer {aborted.producer_id} from "
                 f"offset {aborted.first_offset} is aborted, but may be committed elsewhere"
             )
-        if unnamed := topic.aborted_count - len(topic.aborted):
-            yield f"  {topic.name}: {unnamed:,} more are aborted"
+        if unlisted_count := topic.aborted_count - len(topic.aborted):
+            yield f"  {topic.name}: {unlisted_count:,} more are aborted"
         if ids := ", ".join(map(str, topic.doubtful_producer_ids)):
             yield f"  {topic.name}: the last ones of these producers may lack other parts: {ids}"
     yield "A group may read some records again, or be past records whose results are missing."
@@ -277,12 +283,12 @@ def _loss_lines(topics: Sequence[PromotedTopic]) -> Iterator[str]:
 
 def _retention_lines(topics: Sequence[PromotedTopic], executed: bool) -> Iterator[str]:
     yield "Retention pauses in a copy, and deletes old records again once the topic is open."
-    if retained := [topic for topic in topics if topic.former_retention_ms is not None]:
+    if retained_topics := [topic for topic in topics if topic.former_retention_ms is not None]:
         yield (
             f"These copies are outdated, so the failover {'has set' if executed else 'would set'} "
             "retention.ms=-1. They grow until you let their old records expire:"
         )
-    for topic in retained:
+    for topic in retained_topics:
         setting = f"retention.ms={topic.former_retention_ms}"
         yield f"  {sentence_command('config', 'set', setting, '--topic', topic.name)}"
 

@@ -71,11 +71,12 @@ def as_json(found: Sequence[LinkStatus]) -> dict[str, Any]:
 
 def progress(status: LinkStatus) -> str:
     """Return one line with a link's progress bar and lag."""
+    # `copies` are the link's topics that are not promoted.
     if not status.copies:
         return "All topics are promoted." if status.topics else "The link has no topic so far."
     if (percent := status.percent) is None:
-        unknown = [topic.name for topic in status.copies if topic.lag_records is None]
-        return f"The lag of {named('topic', unknown)} is unknown."
+        unknown_topics = [topic.name for topic in status.copies if topic.lag_records is None]
+        return f"The lag of {named('topic', unknown_topics)} is unknown."
     return f"{bar(percent / 100)}  lag: {lag_text(status.lag_records, status.lag_ms)}"
 
 

@@ -192,6 +192,7 @@ def restore(
             use_server_code()
         _, cluster = chosen_cluster(context, data, bootstrap)
         url = _archive_of_empty_cluster(cluster) if directories else ""
+    # `target.typed` has the connection options that the user typed.
     elif bootstrap is not None or target.typed.keys() & {"bootstrap", "cluster"}:
         raise typer.BadParameter(
             "--archive starts a new cluster, and a running one restores from its own archive: "
@@ -347,6 +348,7 @@ def _convert_kafka_logs(
 
 
 def _start_restore(admin: Admin, request: RestoreRequest) -> RestorePlan:
+    """Ask the cluster to begin the restore, or only to plan it in a dry run."""
     try:
         return admin.restore(request)
     except KeyboardInterrupt:
@@ -392,23 +394,23 @@ def _wait_for_restore(admin: Admin, plan: RestorePlan) -> set[str]:
     """
     names = {topic.name for topic in plan.topics}
     line = ProgressLine()
-    errors: set[str] = set()
+    reported_errors: set[str] = set()
     backoff = Backoff(first_ms=50, max_ms=int(1000 * POLL_SECONDS_MAX))
     try:
         while True:
             topics = [topic for topic in admin.restore_progress() if topic.name in names]
             for topic in topics:
-                if topic.error is not None and topic.error not in errors:
-                    errors.add(topic.error)
+                if topic.error is not None and topic.error not in reported_errors:
+                    reported_errors.add(topic.error)
                     line.end()
                     note(f"Topic {topic.name} waits: {topic.error}")
-            waiting = sum(not topic.is_finished for topic in topics)
+            pending = sum(not topic.is_finished for topic in topics)
             done_bytes = sum(topic.downloaded_bytes for topic in topics)
             total_bytes = sum(topic.total_bytes for topic in topics)
             if topics:
                 bar = f"{bytes_bar(done_bytes, total_bytes)}  " if total_bytes else ""
-                line(f"{bar}{len(topics) - waiting} of {counted(len(names), 'topic')} restored")
-            if not waiting:
+                line(f"{bar}{len(topics) - pending} of {counted(len(names), 'topic')} restored")
+            if not pending:
                 return names - {topic.name for topic in topics}
             time.sleep(backoff.next_seconds())
     except (KeyboardInterrupt, OttlaError):
@@ -432,8 +434,8 @@ def _check_released(admin: Admin, names: set[str], ids_before: dict[str, bytes])
     """
     if not names:
         return
-    kept = {name for name, _ in ids_before.items() & _topic_ids(admin).items()}
-    if missing := sorted(names - kept):
+    unchanged_names = {name for name, _ in ids_before.items() & _topic_ids(admin).items()}
+    if missing := sorted(names - unchanged_names):
         raise OttlaError(
             f"the restore of {named('topic', missing)} is not confirmed: somebody has deleted the "
             "topic, or has released one that you may not describe; see 'ottla topic list'"
@@ -459,5 +461,5 @@ def _print_next_steps(plan: RestorePlan, bootstrap: str, data: Path | None) -> N
     if names:
         say(f"  {next_steps.command('consume', names[0], '--from-beginning')}  # check the records")
     # Without a name, the command would also release topics that nobody has checked yet.
-    released = [plan.topics[0].name] if len(plan.topics) == 1 else []
-    say(f"  {next_steps.command('backup', 'release', *released)}  # let retention apply again")
+    to_release = [plan.topics[0].name] if len(plan.topics) == 1 else []
+    say(f"  {next_steps.command('backup', 'release', *to_release)}  # let retention apply again")

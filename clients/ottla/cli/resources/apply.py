@@ -139,7 +139,11 @@ def apply(
         Consent.LOCKOUT: allow_lockout,
     }
     consents = {consent for consent in Consent if is_allowed[consent]}
-    target, deadline, report = find_target(bootstrap), time.monotonic() + wait, RetryReporter()
+    target, deadline, report_retry = (
+        find_target(bootstrap),
+        time.monotonic() + wait,
+        RetryReporter(),
+    )
     while True:
         try:
             with common.admin(target) as admin:
@@ -159,7 +163,7 @@ def apply(
         except OttlaError as error:
             if time.monotonic() >= deadline or not _is_starting(error):
                 raise
-            report(f"Waiting for the cluster: {error}")
+            report_retry(f"Waiting for the cluster: {error}")
             time.sleep(RETRY_SECONDS)
     with contextlib.suppress(ReaderGone):
         if json_output:
@@ -257,9 +261,11 @@ def _show_plan(plan: Plan, target: Target, consents: Collection[Consent], *, qui
     for consent, reason in plan.risks:
         lines.append(f"! {reason}" + ("" if consent in consents else f" (needs {consent.value})"))
     for section, names in plan.unnamed.items():
-        more = len(names) - NAMES_SHOWN_MAX
-        shown = ", ".join(names[:NAMES_SHOWN_MAX]) + (f" and {more:,} more" if more > 0 else "")
-        lines.append(f"These {section} are not in the file, and stay: {shown}")
+        omitted = len(names) - NAMES_SHOWN_MAX
+        names_text = ", ".join(names[:NAMES_SHOWN_MAX]) + (
+            f" and {omitted:,} more" if omitted > 0 else ""
+        )
+        lines.append(f"These {section} are not in the file, and stay: {names_text}")
     # A closed pipe, as after `| head`, must not end the command successfully before it has applied
     # or checked the plan.
     with contextlib.suppress(ReaderGone):
@@ -267,6 +273,7 @@ def _show_plan(plan: Plan, target: Target, consents: Collection[Consent], *, qui
 
 
 def _removal_lines(plan: Plan) -> list[str]:
+    """Return the steps that remove something, and the risks, for the confirmation prompt."""
     removed = [line for line in map(str, plan.steps) if line.startswith("-")]
     return removed + [risk.reason for risk in plan.risks]
 

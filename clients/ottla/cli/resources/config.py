@@ -77,10 +77,10 @@ def describe(
     resource = _selected_resource(topic, broker, all_brokers, group, client_metrics)
     with common.admin(bootstrap) as admin:
         entries = admin.describe_configs(resource)
-    shown = [entry for entry in entries if everything or not entry.is_default]
+    shown_entries = [entry for entry in entries if everything or not entry.is_default]
     if json_output:
-        print_json([_entry_json(entry) for entry in shown])
-    elif shown:
+        print_json([_entry_json(entry) for entry in shown_entries])
+    elif shown_entries:
         print_table(
             ["Setting", "Value", "From", "Can be changed"],
             [
@@ -90,7 +90,7 @@ def describe(
                     entry.source,
                     "at a restart" if entry.read_only else "yes",
                 ]
-                for entry in shown
+                for entry in shown_entries
             ],
         )
     elif all_brokers:
@@ -216,8 +216,9 @@ def removals(entries: Sequence[ConfigEntry], changes: Sequence[ConfigChange]) ->
         old = entry.value if entry else None
         new = change.value
         if change.operation is ConfigOperation.DELETE:
-            others = entry.synonyms[1:] if entry else ()
-            new = others[0][1] if others else None
+            # Synonyms are (name, value, source) in order of precedence, so the second applies next.
+            fallbacks = entry.synonyms[1:] if entry else ()
+            new = fallbacks[0][1] if fallbacks else None
         if new is None or change.operation is ConfigOperation.SUBTRACT:
             continue
         if change.key.endswith("policy"):
@@ -225,6 +226,7 @@ def removals(entries: Sequence[ConfigEntry], changes: Sequence[ConfigChange]) ->
                 yield "Compaction removes all but the last record of each key, and all without one."
             if "delete" in new and "delete" not in (old or ""):
                 yield "Records beyond the retention are removed, also the last one of a key."
+        # A negative retention is unlimited. Records can be lost if the new limit is lower.
         elif int(new) >= 0 and (old is None or not 0 <= int(old) <= int(new)):
             unit = change.key.rpartition(".")[2]
             yield f"Records beyond a retention of {int(new):,} {unit} are removed for good."

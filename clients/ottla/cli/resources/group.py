@@ -115,11 +115,12 @@ def list_(
         no_lag = no_lag or names_only
         positions = [] if no_lag and topic is None else positions_of_all(admin, groups, topic)
         if topic is not None:
-            readers = {position.group.group_id for position in positions if position.rows}
-            groups = [listing for listing in groups if listing.group_id in readers]
+            reading_group_ids = {position.group.group_id for position in positions if position.rows}
+            groups = [listing for listing in groups if listing.group_id in reading_group_ids]
         if names_only:
             print_names((listing.group_id for listing in groups), json_output=json_output)
             return
+        # For each group: (total lag, whether that total lacks some partitions).
         lags: dict[str, tuple[int | None, bool]] = defaultdict(lambda: (None, False))
         if not no_lag:
             for position, rows in zip(positions, lags_of(admin, positions), strict=True):
@@ -153,14 +154,14 @@ def list_(
 
 def _parse_states(given: list[str]) -> set[str]:
     """Return the given states in Kafka's spelling. Letter case does not matter."""
-    known = {state.lower(): state for state in STATES}
+    state_by_lower_name = {state.lower(): state for state in STATES}
     names = [name.strip() for text in given for name in text.split(",")]
     for name in names:
-        if name.lower() not in known:
+        if name.lower() not in state_by_lower_name:
             raise typer.BadParameter(
                 f"'{name}' is not a group state; use one of {', '.join(STATES)}"
             )
-    return {known[name.lower()] for name in names}
+    return {state_by_lower_name[name.lower()] for name in names}
 
 
 app.command()(describe)

@@ -101,8 +101,8 @@ def reset_offsets(
       ottla group reset-offsets workers --share --topic jobs --to-earliest --execute
     """
     execute = is_executed(dry_run, execute, by_default=False)
-    given = [to_earliest, to_latest, to_datetime is not None, shift_by is not None]
-    if sum([*given, to_offset is not None]) != 1:
+    target_options = [to_earliest, to_latest, to_datetime is not None, shift_by is not None]
+    if sum([*target_options, to_offset is not None]) != 1:
         raise typer.BadParameter(
             "give one of --to-earliest, --to-latest, --to-datetime, --shift-by, --to-offset"
         )
@@ -110,6 +110,7 @@ def reset_offsets(
         raise typer.BadParameter("choose the partitions with --topic or --all-topics")
     moment_ms = None if to_datetime is None else _parse_datetime_ms(to_datetime, execute=execute)
     with common.admin(bootstrap) as admin:
+        # Check with several brokers that the metadata is current.
         admin.cluster.confirm(required=execute)
         group = _describe_if_exists(admin, group_id)
         # Apache Kafka before release 4 describes an unknown group as Dead, instead of returning an
@@ -142,6 +143,7 @@ def reset_offsets(
             )
         if is_new:
             note(f"warning: {_unknown_group_text(admin, group_id)}")
+        # `logs` has the start and end offset of each partition.
         logs = logs_of(admin, partitions)
         if to_offset is not None and to_offset > (end := max(logs.ends.values(), default=0)):
             with units.usage_errors("--to-offset"):
@@ -238,12 +240,12 @@ def delete_offsets(
                 "a share group deletes the offsets of whole topics; leave out the partitions"
             )
         committed = offsets_of(admin, group_id, is_share=is_share)
-        chosen = _select_committed(committed, group_id, topics)
+        partitions = _select_committed(committed, group_id, topics)
         if execute and is_share:
             admin.delete_share_offsets(group_id, sorted(set(topics)))
         elif execute:
-            admin.delete_offsets(group_id, chosen)
-        elif reason := _why_offsets_in_use(admin, group_id, {topic for topic, _ in chosen}):
+            admin.delete_offsets(group_id, partitions)
+        elif reason := _why_offsets_in_use(admin, group_id, {topic for topic, _ in partitions}):
             report_expected_refusal(reason, dry_run=dry_run)
     if json_output:
         print_json(
@@ -252,14 +254,14 @@ def delete_offsets(
                 "executed": execute,
                 "offsets": [
                     {"topic": name, "partition": index, "committed": committed[name, index]}
-                    for name, index in chosen
+                    for name, index in partitions
                 ],
             }
         )
         return
     print_table(
         ["Topic", "#Partition", "#Start offset" if is_share else "#Committed"],
-        [[name, str(index), number(committed[name, index])] for name, index in chosen],
+        [[name, str(index), number(committed[name, index])] for name, index in partitions],
     )
     say("Deleted." if execute else "Nothing is deleted yet: add --execute to do it.")
 
@@ -298,8 +300,8 @@ def _why_offsets_in_use(admin: Admin, group_id: str, topics: set[str]) -> str | 
 
     with contextlib.suppress(ProtocolError):
         group = admin.describe_group(group_id)
-        read = {topic for member in group.members for topic, _ in member.partitions}
-        if group.type == "share" or read & topics:
+        assigned_topics = {topic for member in group.members for topic, _ in member.partitions}
+        if group.type == "share" or assigned_topics & topics:
             return why_in_use(group)
     return None
 
@@ -363,12 +365,12 @@ def _resolve_partitions(admin: Admin, topics: list[str]) -> list[TopicPartition]
 
 def _parse_topic_partitions(text: str) -> tuple[str, list[int] | None]:
     """Parse ``TOPIC`` or ``TOPIC:0,1``. The partitions are None if all are meant."""
-    name, colon, listed = text.partition(":")
+    name, colon, partitions_text = text.partition(":")
     if not colon:
         return name, None
     with contextlib.suppress(ConfigError):
-        if listed.strip():
-            return name, parse_partitions(listed, name, _PARTITIONS_MAX)
+        if partitions_text.strip():
+            return name, parse_partitions(partitions_text, name, _PARTITIONS_MAX)
     raise typer.BadParameter(f"'{text}': expected TOPIC:0,1 or TOPIC:0-9 with partition numbers")
 
 
@@ -381,7 +383,7 @@ def _select_committed(
     """
     from ottla.core.errors import OttlaError
 
-    chosen: set[TopicPartition] = set()
+    selected_partitions: set[TopicPartition] = set()
     for text in topics:
         name, indexes = _parse_topic_partitions(text)
         if indexes is None:
@@ -394,8 +396,8 @@ def _select_committed(
                 f"group '{group_id}' has committed nothing for {where} '{name}'; "
                 f"to see what it has, run: {next_steps.command('group', 'describe', group_id)}"
             )
-        chosen.update(partitions)
-    return sorted(chosen)
+        selected_partitions.update(partitions)
+    return sorted(selected_partitions)
 
 
 def _parse_datetime_ms(text: str, *, execute: bool) -> int:

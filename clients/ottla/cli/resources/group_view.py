@@ -61,9 +61,10 @@ def describe(
         is_share = group.type == "share"
         progress = progress_of(admin, positions_of(admin, group))
         stalled = stalled_members(admin.cluster, [(group, progress)])
-        unfetched = {key for stall in stalled for key in stall.partitions}
+        stalled_partitions = {key for stall in stalled for key in stall.partitions}
         progress = [
-            replace(row, cause="not fetching") if row.key in unfetched else row for row in progress
+            replace(row, cause="not fetching") if row.key in stalled_partitions else row
+            for row in progress
         ]
         rows = _share_rows(admin, group, progress) if is_share else _committed_rows(progress)
     total, is_partial = total_lag(progress)
@@ -111,16 +112,19 @@ def lag_text(total: int | None, *, is_partial: bool) -> str:
 
 
 def _explain_lag(progress: Sequence[Progress]) -> None:
+    """Print what each cause of lag means, and a command that shows the oldest unread record."""
     from ottla.client.inspection.group_progress import CAUSES
 
     for cause, meaning in CAUSES.items():
         if any(row.cause == cause for row in progress):
             note(f"{cause.capitalize()}: {meaning}.")
-    waiting = [row for row in progress if row.oldest_timestamp_ms is not None]
-    if waiting:
-        row = min(waiting, key=lambda row: row.oldest_timestamp_ms or 0)
-        place = ("--partition", str(row.partition), "--offset", str(row.oldest_offset))
-        note(f"The oldest unread record: {command('consume', row.topic, *place, '-n', '1')}")
+    unread_rows = [row for row in progress if row.oldest_timestamp_ms is not None]
+    if unread_rows:
+        row = min(unread_rows, key=lambda row: row.oldest_timestamp_ms or 0)
+        record_options = ("--partition", str(row.partition), "--offset", str(row.oldest_offset))
+        note(
+            f"The oldest unread record: {command('consume', row.topic, *record_options, '-n', '1')}"
+        )
 
 
 def _common_fields(row: Progress) -> Row:
@@ -140,19 +144,20 @@ def _print_rows(columns: list[str], cells: list[list[str]], rows: list[Row]) -> 
     Either of these columns is left out if it would be empty.
     """
     now_ms = round(time.time() * 1000)
-    ages = [row["oldest_timestamp"] for row in rows]
-    more = {
+    oldest_timestamps = [row["oldest_timestamp"] for row in rows]
+    extra_columns = {
         "#Oldest": [
-            "" if timestamp_ms is None else age_text(now_ms - timestamp_ms) for timestamp_ms in ages
+            "" if timestamp_ms is None else age_text(now_ms - timestamp_ms)
+            for timestamp_ms in oldest_timestamps
         ],
         "Cause": [row["cause"] or "" for row in rows],
     }
-    more = {name: texts for name, texts in more.items() if any(texts)}
+    extra_columns = {name: texts for name, texts in extra_columns.items() if any(texts)}
     table: list[list[str]] = []
     for index, first_cells in enumerate(cells):
-        more_cells = [texts[index] for texts in more.values()]
+        more_cells = [texts[index] for texts in extra_columns.values()]
         table.append(first_cells + more_cells)
-    print_table([*columns, *more], table)
+    print_table([*columns, *extra_columns], table)
 
 
 # ---- groups that commit offsets
@@ -184,9 +189,9 @@ def _print_committed_rows(rows: list[Row]) -> None:
 
 
 def _share_rows(admin: Admin, group: GroupDescription, progress: Sequence[Progress]) -> list[Row]:
-    led = [row.key for row in progress if row.log_end is not None]
+    partitions_with_leader = [row.key for row in progress if row.log_end is not None]
     try:
-        in_flight = admin.records_in_flight(group.group_id, led)
+        in_flight = admin.records_in_flight(group.group_id, partitions_with_leader)
     except ProtocolError as error:
         if error.code is not ErrorCode.GROUP_AUTHORIZATION_FAILED:
             raise
@@ -240,9 +245,11 @@ def _delivery_counts_text(counts: Mapping[int, int] | None) -> str:
 
 
 def _print_members(group: GroupDescription) -> None:
-    last = ["Active tasks", "Standby", "Warm-up"] if group.type == "streams" else ["#Partitions"]
+    assignment_columns = (
+        ["Active tasks", "Standby", "Warm-up"] if group.type == "streams" else ["#Partitions"]
+    )
     print_table(
-        ["Member", "Instance", "Client", "Host", *last],
+        ["Member", "Instance", "Client", "Host", *assignment_columns],
         [
             [m.member_id, m.instance_id or "", m.client_id, m.client_host, *_assignment_cells(m)]
             for m in group.members

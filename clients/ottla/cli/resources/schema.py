@@ -317,6 +317,7 @@ def _check_compatibility(
     normalize: bool,
     json_output: bool,
 ) -> bool:
+    """Print whether the subject would accept the schema in `body`, and return that."""
     from ottla.schemas.client import SUBJECT_NOT_FOUND, RegistryError
 
     is_new = False

@@ -37,14 +37,18 @@ def read_schema(
     kind = kind or kind_of(text, name)
     if kind is None:
         raise ConfigError(f"{name} can be Avro or JSON Schema; add --type avro or --type json")
-    resolved = [_parse_reference(registry, reference, parent) for reference in references]
-    for path in sorted(imports_of(kind, text) - {reference["name"] for reference in resolved}):
+    resolved_references = [
+        _parse_reference(registry, reference, parent) for reference in references
+    ]
+    for path in sorted(
+        imports_of(kind, text) - {reference["name"] for reference in resolved_references}
+    ):
         try:
-            resolved.append(_latest_reference(registry, path, path, parent))
+            resolved_references.append(_latest_reference(registry, path, path, parent))
         except RegistryError as error:
             if error.code != SUBJECT_NOT_FOUND and error.status != 403:
                 raise
-    return {"schema": text, "schemaType": kind, "references": resolved}
+    return {"schema": text, "schemaType": kind, "references": resolved_references}
 
 
 def _parse_reference(registry: RegistryClient, text: str, parent: str) -> dict[str, Any]:

@@ -97,14 +97,14 @@ def create(
         # cluster would only time out.
         admin.cluster.confirm([], required=False)
         for name in names:
-            new = NewTopic(name, partitions or -1, replication_factor or -1, configs)
+            new_topic = NewTopic(name, partitions or -1, replication_factor or -1, configs)
             try:
-                (created,) = admin.create_topics([new], validate_only=not execute)
+                (created,) = admin.create_topics([new_topic], validate_only=not execute)
                 # If a response is lost, the client retries and treats TOPIC_ALREADY_EXISTS as
                 # success. That result has no topic id and no partition count. Somebody else may
                 # have created the topic, so check that it matches the request.
                 is_assumed = created.partitions < 0 and created.topic_id == NIL_UUID
-                if execute and is_assumed and not _matches_existing_topic(admin, new):
+                if execute and is_assumed and not _matches_existing_topic(admin, new_topic):
                     raise ProtocolError(
                         ErrorCode.TOPIC_ALREADY_EXISTS, f"topic '{name}' exists already"
                     )
@@ -292,29 +292,34 @@ def add_partitions(
         raise typer.BadParameter("give either --add N for N more partitions, or --total N")
     with common.admin(bootstrap) as admin:
         topic = admin.describe_topic(name)
-        before = len(topic.partitions)
-        after = total or before + (add or 0)
+        old_count = len(topic.partitions)
+        new_count = total or old_count + (add or 0)
         if topic.internal:
             raise OttlaError(
                 f"topic '{name}' is internal: with more partitions, the brokers would not find "
                 "what they have stored in it"
             )
-        if after < before:
+        if new_count < old_count:
             raise OttlaError(
-                f"topic '{name}' has {before} partitions, and none can be removed; "
-                f"--add {after} adds {after} more"
+                f"topic '{name}' has {old_count} partitions, and none can be removed; "
+                f"--add {new_count} adds {new_count} more"
             )
-        if execute and after > before:
-            admin.create_partitions(name, after)
+        if execute and new_count > old_count:
+            admin.create_partitions(name, new_count)
     if json_output:
         print_json(
-            {"name": name, "partitions_before": before, "partitions": after, "executed": execute}
+            {
+                "name": name,
+                "partitions_before": old_count,
+                "partitions": new_count,
+                "executed": execute,
+            }
         )
-    elif after == before:
-        say(f"Topic {name} has {before} partition{'' if before == 1 else 's'} already.")
+    elif new_count == old_count:
+        say(f"Topic {name} has {old_count} partition{'' if old_count == 1 else 's'} already.")
     else:
         verb = "has" if execute else "would have"
-        say(f"Topic {name} {verb} {after} partitions instead of {before}.")
+        say(f"Topic {name} {verb} {new_count} partitions instead of {old_count}.")
         note("Records stay where they are. New records of a key may go to another partition.")
 
 
@@ -345,6 +350,7 @@ def _matches_existing_topic(admin: Admin, new: NewTopic) -> bool:
 
 
 def _partitions_text(created: CreatedTopic) -> str:
+    """Return the end of a sentence with the partition count and the replication factor."""
     if created.partitions < 0:
         return ""  # An old broker does not report the partition count.
     noun = "partition" if created.partitions == 1 else "partitions"
@@ -371,13 +377,14 @@ def _offset_bounds(
     """Return the log start offset and the end offset of each partition that has a leader."""
     from ottla.client.model import OffsetSpec
 
-    led = [p.index for p in topic.partitions if p.leader_id is not None]
-    if not led:
+    led_indexes = [p.index for p in topic.partitions if p.leader_id is not None]
+    if not led_indexes:
         return {}
-    first = admin.list_offsets({(topic.name, index): OffsetSpec.EARLIEST for index in led})
-    last = admin.list_offsets({(topic.name, index): OffsetSpec.LATEST for index in led})
+    starts = admin.list_offsets({(topic.name, index): OffsetSpec.EARLIEST for index in led_indexes})
+    ends = admin.list_offsets({(topic.name, index): OffsetSpec.LATEST for index in led_indexes})
     return {
-        index: (first[topic.name, index].offset, last[topic.name, index].offset) for index in led
+        index: (starts[topic.name, index].offset, ends[topic.name, index].offset)
+        for index in led_indexes
     }
 
 

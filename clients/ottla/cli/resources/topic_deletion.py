@@ -90,11 +90,11 @@ def delete(
 
     if topic_id is not None and not (purge and len(names) == 1):
         raise typer.BadParameter("--id needs --purge and one topic")
-    is_explicit, execute = execute, is_executed(dry_run, execute, by_default=True)
+    has_execute_option, execute = execute, is_executed(dry_run, execute, by_default=True)
     results: list[dict[str, Any]] = []
     failure: ProtocolError | None = None
     with common.admin(bootstrap) as admin:
-        if execute and not is_explicit:
+        if execute and not has_execute_option:
             _refuse_internal(bootstrap, names)
         # Check that the metadata is current. The controller validates an ordinary deletion itself.
         # A purge chooses between a live and a deleted topic by the broker's topic list, so a
@@ -118,8 +118,8 @@ def delete(
                 else:
                     _delete(admin, name, purge=purge)
             except ProtocolError as error:
-                missing = error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-                if not (missing and if_exists):
+                is_missing = error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+                if not (is_missing and if_exists):
                     failure = error
                     break
                 results.append({"name": name, "deleted": False})
@@ -177,6 +177,7 @@ def _deletion_lines(
     names: Sequence[str],
     deleted: Mapping[str, UndeletableTopic],
 ) -> Iterator[str]:
+    """Yield a line about each topic for the prompt. `deleted` has the deleted topics to purge."""
     existing = {topic.name: topic for topic in admin.list_topics(internal=True)}
     for name in names:
         if name in deleted:
@@ -203,6 +204,7 @@ def _warn_of_stopped_mirror_topics(bootstrap: str | None, names: Sequence[str]) 
 
 
 def _note_undeletable(bootstrap: str | None, names: set[str]) -> None:
+    """Print until when each of these deleted topics can be undeleted."""
     with _best_effort_admin(bootstrap) as admin:
         for name, topic in {topic.name: topic for topic in admin.list_deleted_topics()}.items():
             if name in names:
@@ -252,7 +254,7 @@ def delete_records(
     """
     from ottla.client.model import OffsetSpec
 
-    is_explicit, execute = execute, is_executed(dry_run, execute, by_default=True)
+    has_execute_option, execute = execute, is_executed(dry_run, execute, by_default=True)
     position = units.end_position(before, "--before")
     deletes_all = position.kind == "latest"
     if position.kind == "offset" and not partition:
@@ -263,6 +265,7 @@ def delete_records(
             raise typer.BadParameter(f"'{before}' is in the future; 'end' deletes all records")
     offset = OffsetSpec.LATEST if position.offset is None else position.offset
     with common.admin(bootstrap) as admin:
+        # Check with several brokers that the metadata is current.
         admin.cluster.confirm([name], required=execute)
         indexes = partition or [p.index for p in admin.describe_topic(name).partitions]
         before_offsets: dict[TopicPartition, int] = {(name, index): offset for index in indexes}
@@ -271,13 +274,15 @@ def delete_records(
             # to the end is deleted, and a later end could include a record that arrived after the
             # search.
             ends = admin.deletable_ends(before_offsets)
-            listed = admin.list_offsets(dict.fromkeys(before_offsets, position.moment.timestamp_ms))
+            offsets_at_time = admin.list_offsets(
+                dict.fromkeys(before_offsets, position.moment.timestamp_ms)
+            )
             before_offsets = {
                 key: ends[key] if result.offset is None else min(result.offset, ends[key])
-                for key, result in listed.items()
+                for key, result in offsets_at_time.items()
             }
         # Brokers refuse to delete records of Kafka's internal topics in any case.
-        if execute and not is_explicit and name not in _INTERNAL_TOPICS:
+        if execute and not has_execute_option and name not in _INTERNAL_TOPICS:
             _refuse_internal(bootstrap, [name])
         if execute and must_ask(yes):
             ranges = _deletable_ranges(admin, before_offsets)
@@ -352,11 +357,11 @@ def _deletable_ranges(
     """Return each partition's offsets that a deletion up to `before` would remove."""
     from ottla.client.model import OffsetSpec
 
-    first = admin.list_offsets(dict.fromkeys(before, OffsetSpec.EARLIEST))
-    last = admin.deletable_ends(before)
+    starts = admin.list_offsets(dict.fromkeys(before, OffsetSpec.EARLIEST))
+    ends = admin.deletable_ends(before)
     ranges = {}
     for key, offset in before.items():
-        start, end = first[key].offset or 0, last[key]
+        start, end = starts[key].offset or 0, ends[key]
         stop = end if offset == OffsetSpec.LATEST else min(max(offset, start), end)
         ranges[key] = range(start, stop)
     return ranges
@@ -424,6 +429,8 @@ def _check_undeleted(admin: Admin, bootstrap: str | None, name: str, count: int)
     """Wait until an undeleted topic's partitions can be read.
 
     Returns None on success, or an error message if some cannot be read within `LEADERS_SECONDS`.
+
+    If the offsets cannot be read, the `with` block ends silently and the rest runs.
     """
     with _best_effort_admin(bootstrap, LEADERS_SECONDS) as waiting_admin:
         _record_count(waiting_admin, name, count)
@@ -482,6 +489,7 @@ def list_deleted(admin: Admin, *, json_output: bool) -> None:
 def _select_deleted_topic(
     deleted: Iterable[UndeletableTopic], name: str, topic_id: str | None
 ) -> UndeletableTopic:
+    """Return the one deleted topic with this name and id, or raise ProtocolError."""
     from ottla.core.errors import ErrorCode, ProtocolError
     from ottla.core.identifiers import uuid_text
 

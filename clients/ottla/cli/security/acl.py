@@ -386,7 +386,7 @@ def _note_other_groups(
             for request, decision in decisions
             if decision.is_allowed == is_allowed and decision.rule is not Rule.CUT_OFF
         ]
-        others = [
+        deciding_groups = [
             f"'{group}'"
             for group in sorted(rules.named_groups() - groups)
             if any(
@@ -394,9 +394,9 @@ def _note_other_groups(
                 for request in requests
             )
         ]
-        if others:
-            names = ", ".join(others[:GROUPS_SHOWN_MAX])
-            names += ", …" if len(others) > GROUPS_SHOWN_MAX else ""
+        if deciding_groups:
+            names = ", ".join(deciding_groups[:GROUPS_SHOWN_MAX])
+            names += ", …" if len(deciding_groups) > GROUPS_SHOWN_MAX else ""
             note(
                 visible(
                     f"These groups would {verb} it: {names}. If the user's token names one, "
@@ -431,6 +431,7 @@ def _read_access_rules(admin: Admin) -> AccessRules | None:
 
 
 def _decide(rules: AccessRules | None, request: Acl, groups: Collection[str]) -> Decision:
+    """Decide one access for a member of `groups`. `rules` is None without an authorizer."""
     from ottla.core.security.acls import CLUSTER_NAME, Operation, ResourceType
     from ottla.core.security.authorization import Decision, Rule
 

@@ -119,17 +119,19 @@ def add(
     if password is not None:
         _warn_if_not_portable(password)
     with common.admin(bootstrap) as admin:
-        before = admin.describe_users([name])
+        existing_users = admin.describe_users([name])
         accounts = admin.describe_accounts([name])
         if password is not None:
             admin.set_password(name, password, mechanisms=mechanisms, iterations=iterations)
-    exists = bool(before)
+    exists = bool(existing_users)
     if name.startswith("User:"):
         note(
             f"warning: 'User:' is part of this name: the user logs in as {name}, and its rights "
             f"are those of User:{name}. You probably mean {name.removeprefix('User:')}."
         )
-    for old in (key for existing in before for key in existing.iterations if key not in mechanisms):
+    for old in (
+        key for existing in existing_users for key in existing.iterations if key not in mechanisms
+    ):
         note(f"{name} {'loses' if execute else 'would lose'} the password for {old.sasl_name}.")
     for account in accounts:
         if account.is_cut_off:
@@ -239,8 +241,8 @@ def remove(
     target = find_target(bootstrap)
     with common.admin(target) as admin:
         names = [_resolve_user_name(admin, name) for name in names]
-        known = {user.name for user in admin.describe_users(names)}
-        if missing := [name for name in names if name not in known]:
+        existing_names = {user.name for user in admin.describe_users(names)}
+        if missing := [name for name in names if name not in existing_names]:
             raise ConfigError(f"there is no user '{missing[0]}'; 'ottla user list' shows all")
         for account in admin.describe_accounts(names):
             if account.groups:
@@ -378,13 +380,13 @@ def _alter_groups(
         if execute:
             added, removed = (group_names, ()) if joins else ((), group_names)
             _check_confirmed(admin, alter_groups(admin.cluster, name, added, removed))
-    after = sorted(
+    groups_after = sorted(
         group_names.union(account.groups) if joins else set(account.groups) - group_names
     )
     if json_output:
-        print_json({"user": name, "groups": after, "changed": execute})
+        print_json({"user": name, "groups": groups_after, "changed": execute})
     else:
-        say(f"{name} {'is' if execute else 'would be'} in {', '.join(after) or 'no group'}.")
+        say(f"{name} {'is' if execute else 'would be'} in {', '.join(groups_after) or 'no group'}.")
 
 
 @app.command(name="cut-off")
@@ -514,15 +516,16 @@ def _warn_if_unknown(admin: Admin, account: Account) -> None:
     warning, a mistyped name would look like a success. So would a name that lacks the prefix of its
     identity provider.
     """
+    # `iterations` has an entry for each SCRAM mechanism for which the user has a password.
     if account.iterations or account.groups:
         return
     name, settings = account.name, _broker_settings(admin)
     prefixes = {settings.get("ottla.oauthbearer.name.prefix", "")}
     if settings.get("http.oidc.issuer"):
         prefixes.add(settings.get("http.oidc.user.prefix", ""))
-    used = sorted(filter(None, prefixes))
-    if used and not name.startswith(tuple(used)):
-        prefixed = " or ".join(prefix + name for prefix in used)
+    used_prefixes = sorted(filter(None, prefixes))
+    if used_prefixes and not name.startswith(tuple(used_prefixes)):
+        prefixed = " or ".join(prefix + name for prefix in used_prefixes)
         advice = f"Users of an identity provider have a prefix: {prefixed}."
     else:
         advice = (
@@ -562,7 +565,8 @@ def _lockout_warnings(
 ) -> list[str]:
     """Return a warning if the change leaves no super user who can log in with a password.
 
-    The change either removes the users in `removed`, or takes one user out of some groups.
+    The change either removes the users in `removed`, or takes the user `leaver` out of the groups
+    in `left`.
     """
     super_users = {
         principal.strip() for principal in _broker_settings(admin).get("super.users", "").split(";")
@@ -582,16 +586,16 @@ def _lockout_warnings(
             super_users & {f"User:{name}", *groups}
         )
 
-    before = [
+    super_names = [
         description.name for description in admin.describe_users() if is_super(description.name)
     ]
-    if not before:
+    if not super_names:
         return []
-    for user in before:
+    for user in super_names:
         lost_groups = left if user == leaver else ()
         if user not in removed and is_super(user, lost_groups):
             return []
-    return [f"After this, no super user can log in with a password. Now: {', '.join(before)}."]
+    return [f"After this, no super user can log in with a password. Now: {', '.join(super_names)}."]
 
 
 def _warn_or_ask(risks: list[str], action: str, *, asks: bool) -> None:
@@ -620,8 +624,8 @@ def _parse_mechanism(text: str) -> ScramMechanism:
     for mechanism in ScramMechanism:
         if mechanism.sasl_name == text.upper():
             return mechanism
-    known = " or ".join(mechanism.sasl_name for mechanism in ScramMechanism)
-    raise typer.BadParameter(f"expected {known}, not '{text}'", param_hint="--mechanism")
+    choices = " or ".join(mechanism.sasl_name for mechanism in ScramMechanism)
+    raise typer.BadParameter(f"expected {choices}, not '{text}'", param_hint="--mechanism")
 
 
 def _warn_if_not_portable(password: str) -> None:

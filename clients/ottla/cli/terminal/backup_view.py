@@ -115,28 +115,28 @@ def print_points(points: Sequence[RestorePoint], *, shows_all: bool) -> None:
     if not points:
         say("The archive has no restore point yet.")
         return
-    shown: list[RestorePoint] = []
+    shown_points: list[RestorePoint] = []
     for _, group in groupby(points, lambda point: point.cluster_id):
         cluster_points = list(group)
-        complete = [point for point in cluster_points if not point.lacks][-1:]
-        shown += [
+        latest_complete = [point for point in cluster_points if not point.lacks][-1:]
+        shown_points += [
             point
             for number, point in enumerate(cluster_points)
             if shows_all
             or point.name
-            or point in complete
+            or point in latest_complete
             or not 0 < number < len(cluster_points) - NEWEST_SHOWN
         ]
-    columns = 5 if any(point.lacks for point in shown) else 4
+    columns = 5 if any(point.lacks for point in shown_points) else 4
     print_table(
         ("cluster", "time", "name", "#generation", "partial, because")[:columns],
         [
             (p.cluster_id, moment(p.timestamp_ms), p.name, str(p.generation), p.lacks)[:columns]
-            for p in shown
+            for p in shown_points
         ],
     )
-    if len(shown) < len(points):
-        say(f"--all also shows the {counted(len(points) - len(shown), 'point')} in between.")
+    if len(shown_points) < len(points):
+        say(f"--all also shows the {counted(len(points) - len(shown_points), 'point')} in between.")
 
 
 def print_plan(plan: RestorePlan) -> None:

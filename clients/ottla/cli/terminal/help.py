@@ -123,17 +123,19 @@ def _help_sections(command: Any, context: Any) -> dict[str, list[tuple[str, str]
             )
             summary = (subcommand.help or "").strip().partition("\n\n")[0]
             sections[title].append((name, " ".join(summary.split())))
-    visible = [
+    visible_parameters = [
         parameter
         for parameter in command.get_params(context)
         if not getattr(parameter, "hidden", False)
     ]
-    for parameter in visible:
+    for parameter in visible_parameters:
         if parameter.param_type_name == "argument":
             sections["Arguments"].append(
                 (_argument_usage(command, parameter), help_text(parameter))
             )
-    for parameter in sorted(visible, key=lambda parameter: _panel_title(parameter, "") != ""):
+    for parameter in sorted(
+        visible_parameters, key=lambda parameter: _panel_title(parameter, "") != ""
+    ):
         if parameter.param_type_name == "option":
             names = ", ".join([*parameter.opts, *parameter.secondary_opts])
             value = "" if parameter.is_flag else f" {value_name(command, parameter)}"

@@ -67,6 +67,7 @@ def shell_setup(data: Path) -> list[str]:
 
 
 def _overriding_variables() -> list[str]:
+    """Return the environment variables that are set and would select another cluster."""
     return [name for name in ("OTTLA_BOOTSTRAP", "OTTLA_CLUSTER") if os.environ.get(name)]
 
 
@@ -77,13 +78,15 @@ def step_with_cluster(step: Step) -> Step:
     """
     if not step.command:
         return replace(step, text=with_cluster(step.text))
-    choice = _cluster_arguments(step.command)
+    arguments = _cluster_arguments(step.command)
     line = shlex.join(step.command)
     # The command's arguments can contain quotes, so `with_cluster` would not find where it ends.
     # Apply that function only to the text around the command.
-    around = map(with_cluster, step.text.split(f"'{line}'"))
-    words = ("ottla", *choice.leading, *step.command[1:], *choice.trailing)
-    return replace(step, text=f"'{choice.applied_to(line)}'".join(around), command=words)
+    surrounding_texts = map(with_cluster, step.text.split(f"'{line}'"))
+    words = ("ottla", *arguments.leading, *step.command[1:], *arguments.trailing)
+    return replace(
+        step, text=f"'{arguments.applied_to(line)}'".join(surrounding_texts), command=words
+    )
 
 
 def step_environment(step: Step) -> dict[str, str]:
@@ -116,23 +119,29 @@ def _add_cluster_options(line: str) -> str:
 
 
 def _cluster_arguments(words: Sequence[str]) -> _ClusterArguments:
-    name, choice = words[1], _ClusterArguments()
+    """Return what the command `words` needs to reach the cluster that the user chose.
+
+    `target.typed` has the connection options that the user typed.
+    """
+    name, arguments = words[1], _ClusterArguments()
     if not {"--bootstrap", "--cluster", "--data"}.isdisjoint(words):
-        return choice
+        return arguments
     options: dict[str, object] = {**target.typed, **own_options}
     data = options.pop("data", None)
     if name in _LOCAL_COMMANDS:
         options = {}
     elif name not in _LOCAL_OR_REMOTE_COMMANDS | _CONNECTING_COMMANDS:
-        return choice
+        return arguments
     # Put --user before the command's name. After `quota` or `acl`, it has another meaning.
     if user := options.pop("user", None):
-        choice.leading.extend(["--user", str(user)])
+        arguments.leading.extend(["--user", str(user)])
     if data and name in _CONNECTING_COMMANDS:
-        choice.environment.update(dict.fromkeys(_overriding_variables(), ""), OTTLA_DATA=str(data))
+        arguments.environment.update(
+            dict.fromkeys(_overriding_variables(), ""), OTTLA_DATA=str(data)
+        )
     elif data:
         options["data"] = data
     for key, value in options.items():
-        choice.trailing.append(f"--{key.replace('_', '-')}")
-        choice.trailing.extend([] if value is True else [str(value)])
-    return choice
+        arguments.trailing.append(f"--{key.replace('_', '-')}")
+        arguments.trailing.extend([] if value is True else [str(value)])
+    return arguments

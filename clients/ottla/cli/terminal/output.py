@@ -163,6 +163,7 @@ class RetryReporter:
 
     def __call__(self, message: str) -> None:
         now = time.monotonic()
+        # After a long pause, the message starts a new series of retries.
         if self._first is None or now - self._last > 10 * _REPORT_EVERY_SECONDS:
             self._first = now
             self._last = now - _REPORT_EVERY_SECONDS + _REPORT_AFTER_SECONDS

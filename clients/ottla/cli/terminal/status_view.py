@@ -3,6 +3,9 @@ library.
 
 A *finding* is a problem that `ottla doctor` has detected. Its *remedy* consists of *steps*, which
 may contain commands to run.
+
+`visible` escapes control characters. `with_cluster` adds the options that select the user's cluster
+to each command that a text quotes.
 """
 
 from __future__ import annotations
@@ -91,13 +94,13 @@ class _AdaptiveTable:
         from rich import box
         from rich.table import Table
 
-        shown = [
+        shown_indexes = [
             index
             for index, column in enumerate(self._columns)
             if not 0 < column.drop_order <= level
         ]
         table = Table(box=box.SIMPLE_HEAD, pad_edge=False, padding=(0, 1, 0, 0))
-        for column in (self._columns[index] for index in shown):
+        for column in (self._columns[index] for index in shown_indexes):
             table.add_column(
                 column.name,
                 justify="right" if column.right else "left",
@@ -105,7 +108,7 @@ class _AdaptiveTable:
                 overflow="fold",
             )
         for row in self._rows:
-            table.add_row(*(row[index] for index in shown if index < len(row)))
+            table.add_row(*(row[index] for index in shown_indexes if index < len(row)))
         return table
 
 
@@ -161,14 +164,15 @@ def _topics_table(status: ClusterStatus, rates: Mapping[str, float]) -> _Adaptiv
     for topic in status.topics[:_TOPICS_SHOWN]:
         replicas = sum(len(partition.replicas) for partition in topic.partitions)
         in_sync = sum(len(partition.isr) for partition in topic.partitions)
-        copies = f"{in_sync}/{replicas}"
+        in_sync_text = f"{in_sync}/{replicas}"
         if any(partition.under_replicated for partition in topic.partitions):
-            copies = f"[red]{copies}[/red]"
+            in_sync_text = f"[red]{in_sync_text}[/red]"
         elif in_sync < replicas:
-            copies += ", moving"
+            in_sync_text += ", moving"
         leaders = [partition.leader_id for partition in topic.partitions]
-        shown = " ".join(
-            "[red]none[/red]" if n is None else str(n) for n in leaders[:_LEADERS_SHOWN]
+        leaders_text = " ".join(
+            "[red]none[/red]" if leader_id is None else str(leader_id)
+            for leader_id in leaders[:_LEADERS_SHOWN]
         )
         rate = rates.get(topic.name)
         shown_rate: list[str] = []
@@ -178,8 +182,8 @@ def _topics_table(status: ClusterStatus, rates: Mapping[str, float]) -> _Adaptiv
             (
                 escape(topic.name),
                 str(len(topic.partitions)),
-                shown + (" …" if len(leaders) > _LEADERS_SHOWN else ""),
-                copies,
+                leaders_text + (" …" if len(leaders) > _LEADERS_SHOWN else ""),
+                in_sync_text,
                 f"{status.records.get(topic.name, 0):,}",
                 *shown_rate,
             )
