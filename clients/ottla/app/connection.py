@@ -63,6 +63,7 @@ _RESERVED_SETTINGS: Final = {
     "enable.idempotence": "the order of records depends on it",
     "transactional.id": "use exactly_once=True; the ids begin with the name of the group",
 }
+"""The settings that `config` must not contain, each with the reason."""
 
 
 class Connection:
@@ -75,13 +76,18 @@ class Connection:
     def __init__(self, name: str, bootstrap: str | None, config: Mapping[str, Any]) -> None:
         for setting in sorted(config.keys() & _RESERVED_SETTINGS):
             raise ConfigError(f"remove '{setting}' from config: {_RESERVED_SETTINGS[setting]}")
+        # `target.typed` has the connection options from the command line.
         options = target.typed.copy()
-        if chosen := bootstrap or config.get("bootstrap.servers"):
+        if explicit_bootstrap := bootstrap or config.get("bootstrap.servers"):
             options.pop("cluster", None)
-            options["bootstrap"] = chosen
-        local = target.local_settings(target.data_folder())
+            options["bootstrap"] = explicit_bootstrap
+        local_settings = target.local_settings(target.data_folder())
+        # `is_local` is whether the choice fell on the cluster of `ottla up` in this folder.
         cluster, is_local = target.choose(
-            options, from_variables(redirects.regular_variables()), local, target.named_cluster
+            options,
+            from_variables(redirects.regular_variables()),
+            local_settings,
+            target.named_cluster,
         )
         if is_local and (conflict := target.address_conflict(target.data_folder())):
             logger.warning("the app may use the wrong cluster: %s", conflict)
@@ -125,6 +131,7 @@ class Connection:
 
 
 def _security_settings(cluster: ClusterSettings) -> dict[str, Any]:
+    """Translate the user and the TLS files of a cluster into librdkafka's settings."""
     files = {
         "ssl.ca.location": cluster.get("tls_ca"),
         "ssl.certificate.location": cluster.get("tls_cert"),

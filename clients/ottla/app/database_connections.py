@@ -77,6 +77,8 @@ async def close_connections() -> None:
 
 
 class _WorkerThreadState(threading.local):
+    """When the connections of this worker's thread are tested next, in monotonic seconds."""
+
     check_at = 0.0
 
 
@@ -118,6 +120,7 @@ def _schedule_health_checks() -> None:
 
 
 def _manage_django_connections() -> Iterator[None]:
+    """Repair this thread's Django connections before and after a call."""
     thread = threading.current_thread()
     with _idle_lock:
         _idle_connections.pop(thread, None)
@@ -196,10 +199,10 @@ def _thread_connections() -> list[Any]:
     """
     from django.db import connections
 
-    known = connections.all(initialized_only=True)
+    initialized = connections.all(initialized_only=True)
     return [
         connection
-        for connection in known
+        for connection in initialized
         if connection.connection is not None and not connection.in_atomic_block
     ]
 
@@ -210,6 +213,7 @@ def _close_thread_connections() -> None:
 
 
 def _close_idle(*, only_ended: bool = False) -> None:
+    """Close the connections of threads between calls, or only those of ended threads."""
     with _idle_lock:
         for thread in [
             candidate
@@ -237,6 +241,7 @@ _sessions_of_current_call: Final[ContextVar[set[Any] | None]] = ContextVar(
 
 @functools.cache
 def _watch_sessions() -> None:
+    """Make SQLAlchemy record which sessions each call uses."""
     from sqlalchemy import event
     from sqlalchemy.orm import Session
 
@@ -250,27 +255,28 @@ def _watch_sessions() -> None:
 
 
 def _roll_back_on_error() -> Iterator[None]:
-    used: set[Any] = set()
-    _sessions_of_current_call.set(used)
+    """Roll back the sessions of a call that fails with a database error."""
+    used_sessions: set[Any] = set()
+    _sessions_of_current_call.set(used_sessions)
     try:
         yield
     except Exception as error:
-        for session in _failed_sessions(used, error):
+        for session in _failed_sessions(used_sessions, error):
             with contextlib.suppress(Exception):  # the handler's error is more informative
                 session.rollback()
         raise
 
 
 async def _roll_back_on_error_async() -> AsyncIterator[None]:
-    used: set[Any] = set()
-    _sessions_of_current_call.set(used)
+    used_sessions: set[Any] = set()
+    _sessions_of_current_call.set(used_sessions)
     try:
         yield
     except Exception as error:
-        extension = sys.modules.get("sqlalchemy.ext.asyncio")
-        for session in _failed_sessions(used, error):
+        asyncio_module = sys.modules.get("sqlalchemy.ext.asyncio")
+        for session in _failed_sessions(used_sessions, error):
             with contextlib.suppress(Exception):
-                if extension and (wrapper := extension.async_session(session)):
+                if asyncio_module and (wrapper := asyncio_module.async_session(session)):
                     await wrapper.rollback()
                 else:
                     session.rollback()

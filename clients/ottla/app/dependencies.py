@@ -144,6 +144,7 @@ def handler_needs(function: Function) -> Needs:
             plain.append(parameter)
     if not plain:
         raise ConfigError(_ONE_PARAMETER_MESSAGE)
+    # The signature of the outermost decorator's wrapper, which is what the listener calls.
     outer = signatures.signature(function, follow_wrapped=False)
     value = _value_parameter(function, plain, outer)
     records = {
@@ -154,8 +155,10 @@ def handler_needs(function: Function) -> Needs:
         and (is_list := _wants_records(function, parameter)) is not None
     }
     keywords = dict.fromkeys([*dependencies, *records])
-    before = list(parameters)[: list(parameters).index(value.name)]
-    is_named = value.kind is value.KEYWORD_ONLY or any(name in keywords for name in before)
+    names_before_value = list(parameters)[: list(parameters).index(value.name)]
+    is_named = value.kind is value.KEYWORD_ONLY or any(
+        name in keywords for name in names_before_value
+    )
     try:
         if is_named:
             outer.bind(**keywords, **{value.name: None})
@@ -177,6 +180,8 @@ def _value_parameter(
     """Return the parameter that receives the value.
 
     A decorator may supply other parameters, even ones before the value.
+
+    `plain` has the parameters without `Depends`, and `outer` is the outermost wrapper's signature.
     """
     first_name = next(iter(outer.parameters), None)
     if named := [parameter for parameter in plain if parameter.name == first_name]:
@@ -202,6 +207,7 @@ def _value_parameter(
 
 
 def _is_decodable(function: Function, parameter: inspect.Parameter) -> bool:
+    """Return whether the parameter is annotated with a type that a record can be decoded to."""
     try:
         annotation = signatures.resolved(function, parameter.annotation)
         if _wants_records(function, parameter) is None:
@@ -212,6 +218,7 @@ def _is_decodable(function: Function, parameter: inspect.Parameter) -> bool:
 
 
 def _find_depends_marker(function: Function, parameter: inspect.Parameter) -> Dependency | None:
+    """Return the `Depends` in a parameter's default or annotation, or None."""
     mark = parameter.default if _is_depends_marker(parameter.default) else None
     if mark is None or mark.dependency is None:
         try:
@@ -223,8 +230,8 @@ def _find_depends_marker(function: Function, parameter: inspect.Parameter) -> De
             raise
         kind = getattr(kind, "__value__", kind)  # an alias from the `type` statement
         if get_origin(kind) is Annotated:
-            kind, *notes = get_args(kind)
-            mark = next(filter(_is_depends_marker, reversed(notes)), mark)
+            kind, *annotation_extras = get_args(kind)
+            mark = next(filter(_is_depends_marker, reversed(annotation_extras)), mark)
         if mark is None:
             return None
     dependency = kind if mark.dependency is None else mark.dependency
@@ -242,11 +249,11 @@ def _has_fastapi_marker(function: Function, parameter: inspect.Parameter) -> boo
     Such a marker takes its value from an HTTP request, which a listener does not have. Without this
     check, the parameter would silently keep its default.
     """
-    notes = [parameter.default]
+    possible_markers = [parameter.default]
     with suppress(UnresolvedError):
         kind = signatures.resolved(function, parameter.annotation)
-        notes += getattr(getattr(kind, "__value__", kind), "__metadata__", ())
-    return any(type(note).__module__.startswith("fastapi.") for note in notes)
+        possible_markers += getattr(getattr(kind, "__value__", kind), "__metadata__", ())
+    return any(type(note).__module__.startswith("fastapi.") for note in possible_markers)
 
 
 def _is_decorated(function: Function, parameter: inspect.Parameter) -> bool:

@@ -125,10 +125,13 @@ class Outbox:
         await session.execute(self._table.insert(), row)
 
     def _create_relay(self, services: Services) -> Relay:
+        # Outside tests, the relay binds the outbox to its cluster, so that no other receives its
+        # events.
         execute, binds = self._make_execute_function(), self._app._destination.redirect is None
         return Relay(self._name, services, execute, database=self._database, binds=binds)
 
     def _make_execute_function(self) -> Execute:
+        """Return the blocking function with which the relay's threads run SQL statements."""
         engine = self.engine
         if isinstance(engine, sql.Engine):
             return functools.partial(_execute_sync, engine)

@@ -77,7 +77,9 @@ class Block(Stage):
     def __init__(self, app: object, outer: Stage | None) -> None:
         super().__init__(None, [])
         self.app = app
+        # The stage of the enclosing block or call, if there is one.
         self.outer = outer
+        # The frames in which the block began. The search for a signal handler ends at them.
         self.origin = frozenset(callers(sys._getframe().f_back))
         self._bytes = 0
 

@@ -50,6 +50,8 @@ class _Broker(msgspec.Struct):
 
 
 class _Statistics(msgspec.Struct):
+    """The parts of librdkafka's statistics that are used. `cgrp` describes the group."""
+
     brokers: dict[str, _Broker]
     topics: dict[str, _Topic]
     cgrp: dict[str, Any] = {}
@@ -75,11 +77,12 @@ class Stalls:
         self._stalls: dict[Hashable, tuple[float, float, str]] = {}
         """For each stall, when it was first and last seen, and its description."""
         self._user_stats_callback = settings.get("stats_cb")
-        users_ms = int(settings.get("statistics.interval.ms", 0))
-        self._reports_per_user_callback = math.ceil(users_ms / (1000 * STATISTICS_SECONDS))
+        user_interval_ms = int(settings.get("statistics.interval.ms", 0))
+        # Divide the user's interval into reports at most `STATISTICS_SECONDS` apart.
+        self._reports_per_user_callback = math.ceil(user_interval_ms / (1000 * STATISTICS_SECONDS))
         self._report_count = 0
         interval_ms = (
-            users_ms / self._reports_per_user_callback
+            user_interval_ms / self._reports_per_user_callback
             if self._reports_per_user_callback
             else 1000 * STATISTICS_SECONDS
         )
@@ -96,12 +99,20 @@ class Stalls:
         if text is None:
             self._stalls.pop(subject, None)
         else:
-            first, last, _ = self._stalls.get(subject, (now, now, ""))
-            self._stalls[subject] = first if now - last < _STALL_EXPIRY_SECONDS else now, now, text
+            first_seen_at, last_seen_at, _ = self._stalls.get(subject, (now, now, ""))
+            self._stalls[subject] = (
+                first_seen_at if now - last_seen_at < _STALL_EXPIRY_SECONDS else now,
+                now,
+                text,
+            )
 
     def problem(self) -> str | None:
-        for first, last, text in self._stalls.copy().values():
-            if last - first > STALL_SECONDS and time.monotonic() - last < _STALL_EXPIRY_SECONDS:
+        """Describe a stall that has lasted over `STALL_SECONDS` and continues, or return None."""
+        for first_seen_at, last_seen_at, text in self._stalls.copy().values():
+            if (
+                last_seen_at - first_seen_at > STALL_SECONDS
+                and time.monotonic() - last_seen_at < _STALL_EXPIRY_SECONDS
+            ):
                 return f"for over {STALL_SECONDS:g} s, {text}"
         return None
 
@@ -119,22 +130,24 @@ class Stalls:
         except msgspec.DecodeError:  # librdkafka does not escape the client id
             return
         states = statistics.cgrp.get("state"), statistics.cgrp.get("join_state")
-        unjoined = (
+        join_problem = (
             f"it cannot join the group {self._group!r} (coordinator: {states[0]}, member: "
             f"{states[1]}); check the cluster, and that its topics exist"
         )
         self.note(
-            "join", unjoined if self.expects_assignment and states != ("up", "steady") else None
+            "join", join_problem if self.expects_assignment and states != ("up", "steady") else None
         )
         brokers = [broker for broker in statistics.brokers.values() if broker.nodeid >= 0]
         self.addresses = {broker.nodename for broker in brokers}
         connected = {broker.nodeid for broker in brokers if broker.state == "UP"}
-        self.positions, unreachable = {}, None
+        self.positions, leader_problem = {}, None
         for name, topic in statistics.topics.items():
             for index, partition in topic.partitions.items():
                 if partition.desired and partition.broker in connected:
                     is_active = partition.fetch_state == "active"
                     self.positions[name, index] = partition.next_offset if is_active else -1
                 elif partition.desired and (name, index) not in self.paused:
-                    unreachable = f"it cannot reach a leader of {name}-{index}; check the cluster"
-        self.note("leaders", unreachable)
+                    leader_problem = (
+                        f"it cannot reach a leader of {name}-{index}; check the cluster"
+                    )
+        self.note("leaders", leader_problem)

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 
 
 class StartOffsets:
-    """A copy of `Cluster.start_offsets`."""
+    """The offset at which the current test began in each partition (`Cluster.start_offsets`)."""
 
     def __init__(self, by_topic: Mapping[str, Sequence[int]]) -> None:
         self.by_partition = {

@@ -91,6 +91,7 @@ class Metrics(Observer):
             metric.labels(self._app, listener.name)
 
     def admission(self, listener: Listener, *, is_paused: bool, is_outage: bool) -> None:
+        """Export whether the listener is paused, and whether it has an outage."""
         _PAUSED_GAUGE.labels(self._app, listener.name).set(is_paused)
         _OUTAGE_GAUGE.labels(self._app, listener.name).set(is_outage)
 
@@ -124,8 +125,8 @@ def configured_tracer(app: str) -> Tracer | None:
         return None
     from opentelemetry import trace
 
-    idle = (trace.ProxyTracerProvider, trace.NoOpTracerProvider)
-    if isinstance(trace.get_tracer_provider(), idle):
+    inactive_providers = (trace.ProxyTracerProvider, trace.NoOpTracerProvider)
+    if isinstance(trace.get_tracer_provider(), inactive_providers):
         return None
     from ottla.app.spans import Spans
 

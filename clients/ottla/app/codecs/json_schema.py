@@ -37,6 +37,8 @@ class _PythonPatterns(Patterns):
 
 
 class JsonSerde:
+    """Reads and writes values of the type `kind`. `schema` is the user's schema, if any."""
+
     def __init__(self, kind: Any, schema: str | None, registry: Any) -> None:
         self._model = model_of(kind)
         self._registry = registry
@@ -47,6 +49,7 @@ class JsonSerde:
         self._validates_reads = bool(schema)
 
     def read(self, data: bytes, schema_id: int) -> Any:
+        """Decode a value. Its first five bytes are the magic byte and the schema id."""
         if self._validates_reads:
             self._validate(data[5:])
         return self._model.from_json(data[5:].removeprefix(BOM_UTF8))

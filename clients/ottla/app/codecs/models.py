@@ -88,6 +88,7 @@ def _walk_type_nodes(node: object, seen: set[int]) -> Iterator[object]:
 
 
 def _to_pydantic(kind: Any, value: object) -> Any:
+    """Build a pydantic model that is nested in another type. msgspec calls this hook."""
     return value if kind is object else kind.__pydantic_validator__.validate_python(value)
 
 
@@ -99,6 +100,7 @@ def _pydantic_schema(kind: Any) -> dict[str, Any]:
 
 
 def _pydantic_fields(value: Any) -> Any:
+    """Convert a nested pydantic model to builtin types. msgspec calls this hook."""
     if not is_pydantic(type(value)):
         raise TypeError(f"{type_name(type(value))} is not supported")
     return value.__pydantic_serializer__.to_python(value, by_alias=True)

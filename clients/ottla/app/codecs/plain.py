@@ -17,6 +17,9 @@ def decoders(
     """Return the functions `Codec.decode` and `Codec.parse` for a type.
 
     Raises TypeError or NameError if the type is not supported.
+
+    Both decode a value. `decode` also handles tombstones, and raises UndecodableError. `parse` is
+    the library's faster function, which raises its own errors.
     """
     parse: Callable[[bytes], Any]
     is_json = False
@@ -28,8 +31,8 @@ def decoders(
     elif is_protobuf(base):
         parse = base.FromString
     elif base in (str, bytes) or _is_string_literal(base):
-        check = model_of(kind).from_builtins
-        parse = check if base is bytes else lambda data: check(data.decode())
+        validate = model_of(kind).from_builtins
+        parse = validate if base is bytes else lambda data: validate(data.decode())
     else:
         parse, is_json = model_of(kind | None if is_optional else kind).from_json, True
 
@@ -47,6 +50,7 @@ def decoders(
             return parse(data.removeprefix(BOM_UTF8))
         except Exception as error:  # a validator of the user may raise anything
             text = f"the value is not a valid {type_name(kind)}: {reason(error)}"
+            # Confluent's framing begins with a zero byte, and so does a small schema id.
             if data.startswith(b"\0\0"):
                 text += "; if it uses a schema registry, annotate it as in Annotated[T, Avro()]"
             raise UndecodableError(text) from error

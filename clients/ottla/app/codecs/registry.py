@@ -43,6 +43,7 @@ The first request makes a broker load its registry, which is slow on a busy mach
 """
 _SCHEMA_WAIT_SECONDS: Final = 0.5
 _OPTIONAL_SCHEMA_WAIT_SECONDS: Final = 3.0
+"""How long a caller waits if it can continue without the response."""
 _RETRY_MS: Final = 500
 _REFUSAL_CACHE_MS: Final = 5_000
 """How long a refusal is remembered, and the longest pause after a denial."""
@@ -108,6 +109,8 @@ class SchemaPending(OttlaError):
 
 @dataclass(frozen=True, slots=True)
 class _Response:
+    """The cached result of a request: a value, a refusal or a denial, valid until `expiry`."""
+
     value: Any = None
     refusal: str | None = None
     expiry: float = math.inf
@@ -238,6 +241,7 @@ class SchemaRegistry:
                     daemon=True,
                 ).start()
                 self._requests[key] = concurrent.futures.Future()
+            # If too many requests are running to start this one, wait for the oldest of them.
             done = self._requests.get(key) or next(iter(self._requests.values()))
         raise SchemaPending((response and response.denial) or self._describe_outage(), done)
 
@@ -248,6 +252,7 @@ class SchemaRegistry:
     register_schema_full_response = partialmethod(_call, "register_schema_full_response")
 
     def _request(self, key: Hashable, send: Callable[[Any], Any]) -> None:
+        """Send a request on this background thread, cache the response, and wake the waiters."""
         response = self._try_request(send)
         if response is None or response.refusal is not None:
             # A refusal is believed only if the request is refused twice, since a replica of the
@@ -297,6 +302,9 @@ class SchemaRegistry:
         return response
 
     def _discover_client(self) -> Any:
+        """Return the client for the cluster's own registry, after asking a broker for its address
+        if necessary.
+        """
         from ottla.app.codecs.cluster_registry import connect
 
         assert self._connection is not None

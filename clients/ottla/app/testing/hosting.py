@@ -116,10 +116,12 @@ def hosted(
         topics = stack.enter_context(contextlib.closing(Topics(cluster)))
         handlers = [handler for listener in listeners for handler in listener.handlers]
         topics.begin(name for handler in handlers for name in (*handler.topics, handler.to) if name)
+        # This client id is exempt from the faults that a test injects into the cluster.
         sender = Sender(Connection(EXEMPT_CLIENT_ID, cluster.bootstrap, redirect.applied_to({})))
         stack.callback(sender.close)
         host = TestHost(_STOP_SECONDS)
         run = Run(app, registry(), sender, topics, journal, loop, host)
+        # `portals_to` makes a web framework's `TestClient` run on the app's loop.
         with _run_app(app, host, loop), portals_to(loop):
             try:
                 yield run
@@ -156,6 +158,7 @@ def _suspend_running_app(app: Hosted) -> Iterator[asyncio.AbstractEventLoop | No
 
 
 def _without_retry_delays(listener: Listener) -> Listener:
+    """Return a copy of the listener that retries at once and never pauses for an outage."""
     retry, others = (
         without_delays(listener.retry),
         tuple(map(_without_retry_delays, listener.others)),
@@ -191,6 +194,7 @@ def _shared_loop() -> asyncio.AbstractEventLoop:
 
 @contextlib.contextmanager
 def _run_app(app: Hosted, host: TestHost, loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+    """Run the app on `loop` during the block, and raise the errors of its start and stop."""
     started: Future[None] = Future()
     leave = asyncio.Event()
 

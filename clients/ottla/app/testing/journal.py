@@ -25,6 +25,8 @@ class OutageWarning(UserWarning):
 
 
 class Journal(PauseObserver):
+    """Counts what each listener does during a test. Any thread may report to it."""
+
     def __init__(self) -> None:
         self.last_error: BaseException | None = None
         self._lock = threading.Lock()
@@ -111,6 +113,7 @@ def by_topic(records: Counter[str]) -> str:
 
 
 def _running_frames(loop: asyncio.AbstractEventLoop) -> Iterator[FrameType]:
+    """Yield the frames of all threads, and of the coroutines of the loop's tasks."""
     for innermost in sys._current_frames().values():
         yield from (frame for frame, _ in traceback.walk_stack(innermost))
     for task in asyncio.all_tasks(loop):

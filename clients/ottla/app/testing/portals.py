@@ -19,6 +19,7 @@ _PORTAL_TIMEOUT_SECONDS: Final = 30.0
 
 @contextmanager
 def portals_to(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+    """During the block, make anyio's new portals use `loop`."""
     try:
         anyio: Any = importlib.import_module("anyio.from_thread")
     except ModuleNotFoundError:

@@ -144,20 +144,22 @@ class Run:
         """
         __tracebackhide__ = True
         listeners = self._app.listeners
-        known = {
+        letter_topics = {
             listener.dead_letter_topic(name) for listener in listeners for name in listener.topics
         }
-        known |= {listener.dead_letters for listener in listeners if listener.dead_letters}
+        letter_topics |= {listener.dead_letters for listener in listeners if listener.dead_letters}
         if topic.endswith(".dlt"):  # a pattern may match its source
-            known |= {
+            letter_topics |= {
                 listener.dead_letter_topic(topic[:-4])
                 for listener in self._listeners_of_topic(topic[:-4])
             }
-        matches = known & {topic} or {
+        matches = letter_topics & {topic} or {
             listener.dead_letter_topic(topic) for listener in self._listeners_of_topic(topic)
         }
         if len(matches) != 1:
-            raise OttlaError(f"name one of the dead letter topics {sorted(known)}, not {topic!r}")
+            raise OttlaError(
+                f"name one of the dead letter topics {sorted(letter_topics)}, not {topic!r}"
+            )
         raw = self._next(matches.pop(), timeout)
         return DeadLetter(raw.value, _decode_key(raw), read_failure(raw.headers))
 
@@ -176,6 +178,7 @@ class Run:
             time.sleep(POLL_SECONDS)
 
     def _why_busy(self) -> str | None:
+        """Return why the app is not idle yet, or None if it is idle."""
         listeners = [
             listener
             for listener in self._app.listeners
@@ -230,6 +233,7 @@ class Run:
         return [listener for listener in self._app.listeners if listener.reads(topic)]
 
     def _value_type(self, topic: str) -> object:
+        """Return the type that the topic's writers or else its readers declare, or bytes."""
         writers = [
             [handler.answer_annotation() for handler in listener.handlers if handler.to == topic]
             for listener in self._app.listeners
@@ -239,13 +243,13 @@ class Run:
             for listener in self._listeners_of_topic(topic)
         ]
         for kinds in (*writers, *readers):
-            if known := [kind for kind in kinds if kind not in (Any, None, type(None))]:
-                if any(kind != known[0] for kind in known):
+            if declared_types := [kind for kind in kinds if kind not in (Any, None, type(None))]:
+                if any(kind != declared_types[0] for kind in declared_types):
                     raise OttlaError(
                         f"the topic {topic} has several types; name one, as in "
                         f"run.next({topic!r}, dict)"
                     )
-                return known[0]
+                return declared_types[0]
         return bytes
 
     def _end(self) -> None:

@@ -42,6 +42,7 @@ class Topics:
         self._test_start_offsets = StartOffsets(cluster.start_offsets).by_partition
         self._bootstrap = cluster.bootstrap
         self._admin = Admin(self._bootstrap, options=self._options)
+        # The offset from which each partition is read: its end at `begin`, or a later test's start.
         self._start_offsets: dict[TopicPartition, int] = {}
         self._consumers: dict[str, Consumer] = {}
         self._scanner: Consumer | None = None
@@ -98,18 +99,18 @@ class Topics:
 
     def has_finished(self, listener: Listener, ends: dict[TopicPartition, int]) -> bool:
         """Whether the listener has finished its records between `begin` and `ends`."""
-        written = {
+        new_end_offsets = {
             key: end
             for key, end in ends.items()
             if end > self._start_offsets.get(key, 0) and receives(listener, key[0])
         }
         with self._lock:
-            finished = self.finished_below(listener) if written else {}
+            finished_offsets = self.finished_below(listener) if new_end_offsets else {}
             return not any(
                 self._has_record(
-                    key, max(finished.get(key, 0), self._start_offsets.get(key, 0)), end
+                    key, max(finished_offsets.get(key, 0), self._start_offsets.get(key, 0)), end
                 )
-                for key, end in written.items()
+                for key, end in new_end_offsets.items()
             )
 
     def _has_record(self, key: TopicPartition, start: int, end: int) -> bool:
@@ -143,6 +144,7 @@ class Topics:
             self._admin.close()
 
     def _ensure_consumer(self, topic: str) -> bool:
+        """Create the topic's consumer if necessary. Returns False if the topic does not exist."""
         if topic in self._consumers:
             return True
         try:
@@ -169,5 +171,5 @@ class Topics:
 
 def receives(listener: Listener, topic: str) -> bool:
     """Whether the listener reads the topic, or has `queue=True` and uses it as a retry topic."""
-    copies = [retry_topic(name, listener.group) for name in listener.topics if listener.queue]
-    return topic in copies or listener.reads(topic)
+    retry_topics = [retry_topic(name, listener.group) for name in listener.topics if listener.queue]
+    return topic in retry_topics or listener.reads(topic)
