@@ -50,6 +50,7 @@ _SOURCE_NAMES: Final = {
 """The name for each number of Kafka's ConfigSource, which says where a value is set."""
 _DEFAULT_SOURCE: Final = 5
 _RESOURCE_LEVEL_SOURCES: Final = (1, 7, 8)
+"""The sources of values that are set on a topic, metrics subscription or group itself."""
 _RESOURCES_PER_REQUEST: Final = 200
 _AUTHORIZATION_ERRORS: Final = (
     ErrorCode.TOPIC_AUTHORIZATION_FAILED,

@@ -166,6 +166,7 @@ class TransactionalProducer(Producer):
                 on_delivery=on_delivery,
             )
         except OttlaError as error:
+            # Classify the error as abortable or fatal.
             failure = meaning_of_lost_records(error)
             self._state.fail(failure)
             if failure is error:
@@ -194,6 +195,7 @@ class TransactionalProducer(Producer):
             self._is_started = True
             self._requests.commit_offsets(identity, group, offsets, metadata)
         except OttlaError as error:
+            # The coordinator may or may not have begun the transaction. A new epoch aborts it.
             self._must_bump_epoch |= not self._is_started
             raise self._handle_coordinator_error(error) from error
 
@@ -218,6 +220,7 @@ class TransactionalProducer(Producer):
         again."""
         self._state.require(Phase.IN_TRANSACTION, Phase.ABORTABLE_ERROR, Phase.ABORTING)
         self._state.enter(Phase.ABORTING)
+        # Wait until each Produce request in flight has a response or has timed out.
         while self._in_flight:
             self._collect(WAIT_MS_MAX)
             self._expire()
@@ -228,16 +231,17 @@ class TransactionalProducer(Producer):
         self._end_transaction(is_commit=False)
 
     def _end_transaction(self, *, is_commit: bool) -> None:
+        """Send EndTxn if brokers know of the transaction, and raise the epoch if necessary."""
         identity = self._require_identity()
         if self._is_started and not self._has_invalid_id_mapping:
             try:
-                ended = self._requests.end(identity, is_commit=is_commit)
+                next_identity = self._requests.end(identity, is_commit=is_commit)
             except DeadlineError:
                 raise
             except OttlaError as error:
                 raise self._handle_coordinator_error(error) from error
             self._is_started = False
-            self._set_identity(ended)
+            self._set_identity(next_identity)
         if self._must_bump_epoch or self._has_invalid_id_mapping:
             self._init_producer_id(identity)
         self._is_started = self._must_bump_epoch = self._has_invalid_id_mapping = False
@@ -271,7 +275,9 @@ class TransactionalProducer(Producer):
         return self._identity
 
     def _handle_coordinator_error(self, error: OttlaError) -> ClientError:
-        """Record a coordinator's error. Return the error to raise."""
+        """Classify a coordinator's error as abortable or fatal, and record it. Return the error to
+        raise.
+        """
         if isinstance(error, ProtocolError):
             self._has_invalid_id_mapping |= error.code is ErrorCode.INVALID_PRODUCER_ID_MAPPING
         failure = meaning_of_refusal(error)
@@ -288,13 +294,14 @@ class TransactionalProducer(Producer):
         super()._dispatch(flushing=flushing)
 
     def _prepare(self, ready: list[Batch]) -> None:
+        """Add the partitions of the ready batches to the transaction, unless Produce does."""
         if self._requests.adds_partitions_implicitly:
             return
-        new = {batch.key for batch in ready} - self._added_partitions
-        if not new:
+        new_partitions = {batch.key for batch in ready} - self._added_partitions
+        if not new_partitions:
             return
         try:
-            self._requests.add_partitions(self._require_identity(), new)
+            self._requests.add_partitions(self._require_identity(), new_partitions)
         except OttlaError as error:
             # The coordinator may or may not have added the partitions. If this was the
             # transaction's first request, there may be no transaction for EndTxn to end. Bump the
@@ -304,7 +311,7 @@ class TransactionalProducer(Producer):
                 raise
             raise self._handle_coordinator_error(error) from error
         self._is_started, self._must_bump_epoch = True, False
-        self._added_partitions |= new
+        self._added_partitions |= new_partitions
 
     def _send(self, leader_id: int, batches: list[Batch]) -> None:
         self._is_started = True

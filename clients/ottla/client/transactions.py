@@ -94,11 +94,11 @@ def list_transactions(
     Each broker knows only the ids that it coordinates. `states` may be in any letter case. Raises
     ClientError if one of the states does not exist.
     """
-    known = {state.lower(): state for state in STATES}
+    states_by_lower_name = {state.lower(): state for state in STATES}
     for state in states:
-        if state.lower() not in known:
+        if state.lower() not in states_by_lower_name:
             raise ClientError(f"'{state}' is not a transaction state; use {', '.join(STATES)}")
-    state_filters = [known[state.lower()] for state in states]
+    state_filters = [states_by_lower_name[state.lower()] for state in states]
 
     request = ListTransactionsRequest(state_filters=state_filters, duration_filter=duration_ms)
 
@@ -130,6 +130,7 @@ def describe_transaction(cluster: Cluster, transactional_id: str) -> Transaction
 
     Raises ProtocolError TRANSACTIONAL_ID_NOT_FOUND if the id is unknown.
     """
+    # Despite the class's name, this is the connection to the transaction coordinator.
     link = GroupCoordinatorLink(cluster, transactional_id, TRANSACTION)
 
     def attempt() -> TransactionDescription:
@@ -140,7 +141,7 @@ def describe_transaction(cluster: Cluster, transactional_id: str) -> Transaction
         )
         state = response.transaction_states[0]
         link.check(state.error_code)
-        started = (
+        start_ms = (
             -1 if state.transaction_state in _CLOSED_STATES else state.transaction_start_time_ms
         )
         return TransactionDescription(
@@ -150,7 +151,7 @@ def describe_transaction(cluster: Cluster, transactional_id: str) -> Transaction
             state.producer_epoch,
             state.transaction_state,
             state.transaction_timeout_ms,
-            started if started >= 0 else None,
+            start_ms if start_ms >= 0 else None,
             tuple((topic.topic, index) for topic in state.topics for index in topic.partitions),
         )
 
@@ -215,16 +216,16 @@ def find_hanging(
     ]
     if not suspects:
         return []
-    owners = _transactional_ids_by_producer(cluster)
-    known: dict[str, TransactionDescription] = {}
+    ids_by_producer = _transactional_ids_by_producer(cluster)
+    descriptions: dict[str, TransactionDescription] = {}
     hanging = []
     for suspect in suspects:
-        owner = owners.get(suspect.producer_id)
-        if owner is not None:
-            if owner not in known:
-                known[owner] = describe_transaction(cluster, owner)
+        transactional_id = ids_by_producer.get(suspect.producer_id)
+        if transactional_id is not None:
+            if transactional_id not in descriptions:
+                descriptions[transactional_id] = describe_transaction(cluster, transactional_id)
             # The coordinator still has this partition, and will write the marker itself.
-            if (suspect.topic, suspect.partition) in known[owner].partitions:
+            if (suspect.topic, suspect.partition) in descriptions[transactional_id].partitions:
                 continue
         hanging.append(suspect)
     return hanging
@@ -321,4 +322,5 @@ def abort_transaction(cluster: Cluster, producer: ActiveProducer) -> None:
         check_code(code, partition_subject(*key))
         done[key] = None
 
+    # This calls `ask` for the partition's leader, with retries, until `done` has the partition.
     ask_leaders(cluster, "aborting a transaction", [key], done, ask)

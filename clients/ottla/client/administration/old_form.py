@@ -75,8 +75,8 @@ def send(
     if_unknown: str,
 ) -> ResultT:
     """Send a call once in the old form, and return its result like `calls.send_call`."""
-    if (special := _LEGACY_SENDERS_BY_CALL.get(declared.name)) is not None:
-        result: ResultT | None = special(connection, arguments)
+    if (legacy_sender := _LEGACY_SENDERS_BY_CALL.get(declared.name)) is not None:
+        result: ResultT | None = legacy_sender(connection, arguments)
         if result is None:
             raise UnsupportedApiError(if_unknown)
         return result
@@ -108,6 +108,7 @@ def call(
     text `if_unknown` if the broker does not know the resource.
     """
     text = encode_without_defaults(arguments)
+    # A string in Kafka's protocol has a limited length, so the JSON is sent in pieces.
     changes = [
         AlterableConfig(setting, ConfigOperation.SET, text[start : start + TEXT_CHARACTERS_MAX])
         for start in range(0, len(text), TEXT_CHARACTERS_MAX)
@@ -129,6 +130,7 @@ def call(
         subject = "" if message else f"the {resource.split('/')[1]}"
         raise protocol_error(entries[0].error_code, subject, message)
     try:
+        # The broker returns the JSON result in pieces, in the fields for error messages.
         return json.loads("".join(entry.error_message or "" for entry in entries))
     except ValueError as error:
         action = resource.rpartition("/")[2]
@@ -185,6 +187,10 @@ def _change_password(connection: Connection, change: PasswordChange) -> tuple[in
 def _set_for_user(
     connection: Connection, name: str, settings: Sequence[tuple[str, str]]
 ) -> tuple[int, ...] | None:
+    """Send a user's changes as settings, and return the brokers that have not confirmed them.
+
+    Returns None if the broker lacks the call.
+    """
     configs = [AlterableConfig(key, ConfigOperation.SET, value) for key, value in settings]
     request = IncrementalAlterConfigsRequest(
         [AlterConfigsResource(ResourceKind.BROKER, USERS + name, configs)]

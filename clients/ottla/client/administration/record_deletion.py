@@ -40,14 +40,18 @@ def deletable_ends(
     latest = list_offsets(
         cluster, dict.fromkeys(partitions, OffsetSpec.LATEST), may_be_unknown=True
     )
-    ends = {key: found.offset for key, found in latest.items() if found.offset is not None}
+    ends = {
+        key: latest_offset.offset
+        for key, latest_offset in latest.items()
+        if latest_offset.offset is not None
+    }
 
     def ask(leader_id: int, topics: ByTopic) -> None:
         for name, topic_partitions in topics.items():
-            first = list_offsets(
+            earliest = list_offsets(
                 cluster, {(name, p.index): OffsetSpec.EARLIEST for p in topic_partitions}
             )
-            offsets = {key: listed.offset or 0 for key, listed in first.items()}
+            offsets = {key: listed.offset or 0 for key, listed in earliest.items()}
             request = fetch_request(offsets, partition_bytes=1, max_wait_ms=0, min_bytes=0)
             response = cluster.connection(leader_id).request(ApiKey.FETCH, request, FetchResponse)
             check_code(response.error_code, f"topic '{name}'")
@@ -69,7 +73,7 @@ def delete_records(
     broker's time-out for one attempt. Raises the ProtocolError of the first refused partition:
     UNKNOWN_TOPIC_OR_PARTITION, OFFSET_OUT_OF_RANGE, POLICY_VIOLATION or INVALID_TOPIC_EXCEPTION.
     """
-    done: dict[TopicPartition, int] = {}
+    low_watermarks: dict[TopicPartition, int] = {}
 
     def ask(leader_id: int, topics: ByTopic) -> None:
         request = DeleteRecordsRequest(
@@ -97,9 +101,9 @@ def delete_records(
                     subject = partition_subject(topic.name, index)
                     failures.append(protocol_error(code, subject, reason))
                 else:
-                    done[topic.name, index] = partition.low_watermark
+                    low_watermarks[topic.name, index] = partition.low_watermark
         if failures:
             raise next((error for error in failures if not error.retriable), failures[0])
 
-    ask_leaders(cluster, "deleting records", before, done, ask)
-    return done
+    ask_leaders(cluster, "deleting records", before, low_watermarks, ask)
+    return low_watermarks

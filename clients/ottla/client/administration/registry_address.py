@@ -38,21 +38,22 @@ def find_registry(cluster: Cluster) -> RegistryAddress:
     def attempt() -> RegistryAddress | str:
         cluster.metadata([])
         reason = None
-        lost = ConnectionLostError("no broker is in the cluster at the moment")
+        connection_error = ConnectionLostError("no broker is in the cluster at the moment")
         for node_id in random.sample(sorted(cluster.brokers), len(cluster.brokers)):
             try:
                 result = _fetch_registry_address(cluster, node_id)
             except ConnectionLostError as error:
-                lost = error
+                connection_error = error
                 continue
             if isinstance(result, RegistryAddress):
                 return result
             reason = result
         if reason is None:
-            raise lost
+            raise connection_error
         return reason
 
     result = cluster.retry("finding the schema registry", attempt)
+    # A string is the reason why the brokers offer no registry.
     if isinstance(result, str):
         problem = f"the cluster offers no schema registry: {result}"
         advice = "to use another registry, set OTTLA_SCHEMA_REGISTRY to its URL"

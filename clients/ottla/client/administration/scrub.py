@@ -89,6 +89,7 @@ def give_up(
                     result = _call(
                         cluster, broker_id, table.SCRUB_GIVE_UP, arguments, validate_only
                     )
+                    # None means that this broker has no damage at the offset.
                     if result is not None:
                         return [*result]
     raise ProtocolError(
@@ -105,6 +106,8 @@ def _call(
     arguments: Arguments,
     validate_only: bool,
 ) -> ResultT:
+    """Send a call to one broker, and repeat it once if the connection broke before it was sent."""
+
     def attempt() -> ResultT:
         return send_call(
             cluster.connection(broker_id),

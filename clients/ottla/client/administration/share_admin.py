@@ -134,13 +134,14 @@ def records_in_flight(
     cluster.retry("looking up leaders", lambda: cluster.refresh(topics))
     by_leader: dict[int, list[str]] = defaultdict(list)
     for partition in partitions:
-        known = cluster.leader(*partition)
-        if known is not None and known.leader_id is not None:
-            by_leader[known.leader_id].append(entry_name(*partition))
+        description = cluster.leader(*partition)
+        if description is not None and description.leader_id is not None:
+            by_leader[description.leader_id].append(entry_name(*partition))
     in_flight: dict[TopicPartition, InFlight] = {}
     for leader_id, names in by_leader.items():
         for start in range(0, len(names), ENTRIES_PER_REQUEST_MAX):
             chunk = names[start : start + ENTRIES_PER_REQUEST_MAX]
+            # Ottla's brokers report the records in flight as if they were settings of the group.
             resource = DescribeConfigsResource(ResourceKind.GROUP, group_id, chunk)
             try:
                 response = cluster.connection(leader_id).request(
@@ -153,8 +154,8 @@ def records_in_flight(
             result = response.results[0]
             check_code(result.error_code, f"group '{group_id}'", result.error_message)
             for entry in result.configs:
-                if entry.value and (named := partition_named(entry.name)):
-                    in_flight[named] = InFlight.decode(entry.value)
+                if entry.value and (reported_partition := partition_named(entry.name)):
+                    in_flight[reported_partition] = InFlight.decode(entry.value)
     return in_flight
 
 

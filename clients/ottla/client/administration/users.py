@@ -143,6 +143,8 @@ def is_portable(password: str) -> bool:
 def _alter(
     cluster: Cluster, change: Change, request: AlterUserScramCredentialsRequest, what: str
 ) -> None:
+    """Send the request with retries. `change` recognises a success whose response was lost."""
+
     def attempt() -> None:
         response = change.ask(
             ApiKey.ALTER_USER_SCRAM_CREDENTIALS, request, AlterUserScramCredentialsResponse

@@ -28,6 +28,7 @@ Response = TypeVar("Response", bound=Message)
 
 
 Exchange: TypeAlias = Generator[bytes, bytes, None]
+"""A generator that yields the client's SASL messages, and receives the broker's responses."""
 
 _SEPARATOR = "\x01"
 _ITERATIONS_MAX = 10_000_000  # bounds the CPU time that a broker can demand
@@ -57,19 +58,19 @@ def authenticate(connection: Connection, security: Security) -> int:
     """
     broker = f"the broker at {connection.address}"
     mechanism = str(security.mechanism)
-    offered = _handshake(connection, mechanism)
-    if offered.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM:
+    handshake = _handshake(connection, mechanism)
+    if handshake.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM:
         raise AuthenticationError(
             f"{broker} does not accept {mechanism}; it accepts "
-            f"{_format_mechanisms(offered.mechanisms)}"
+            f"{_format_mechanisms(handshake.mechanisms)}"
         )
-    if offered.error_code == ErrorCode.ILLEGAL_SASL_STATE:
+    if handshake.error_code == ErrorCode.ILLEGAL_SASL_STATE:
         raise AuthenticationError(
             f"{broker} does not authenticate users on this port; connect without a user or a "
             "token, or to another port"
         )
-    if offered.error_code:
-        raise AuthenticationError(f"{broker} refused {mechanism}: error {offered.error_code}")
+    if handshake.error_code:
+        raise AuthenticationError(f"{broker} refused {mechanism}: error {handshake.error_code}")
     messages = exchange(security)
     message = next(messages)
     try:
@@ -100,13 +101,13 @@ def why_closed(connection: Connection) -> AuthenticationError | None:
         probe = connection.open(connection.address, options)
         probe.is_accepted = True  # prevents `why_closed` from running for the probe too
         try:
-            offered = _handshake(probe, PASSWORD_MECHANISM)
+            handshake = _handshake(probe, PASSWORD_MECHANISM)
         finally:
             probe.close()
-        if offered.error_code in (ErrorCode.NONE, ErrorCode.UNSUPPORTED_SASL_MECHANISM):
+        if handshake.error_code in (ErrorCode.NONE, ErrorCode.UNSUPPORTED_SASL_MECHANISM):
             return AuthenticationError(
                 f"the broker at {connection.address} expects a user or a token; it accepts "
-                f"{_format_mechanisms(offered.mechanisms)}"
+                f"{_format_mechanisms(handshake.mechanisms)}"
             )
     return None
 

@@ -59,6 +59,7 @@ class ShareSession:
         self._member_id = member_id
         self._connection: Connection | None = None
         self._session_epoch = _OPEN_EPOCH
+        # The partitions that the leader has in this session. A fetch names only the changes.
         self._partitions: set[PartitionId] = set()
 
     def fetch(
@@ -67,7 +68,7 @@ class ShareSession:
         """Acquire records of `partitions`. The leader waits up to `wait_ms` for the first."""
         if self._connection is None:
             self._connection = self._cluster.connection(self._leader_id)
-        wanted = set(partitions)
+        requested = set(partitions)
         request = ShareFetchRequest(
             self._group_id,
             self._member_id,
@@ -80,15 +81,15 @@ class ShareSession:
             share_acquire_mode=_ACQUIRE_MODE_RECORD_LIMIT,
             topics=[
                 FetchTopic(topic_id, [FetchPartition(index) for index in indexes])
-                for topic_id, indexes in _group_by_topic(wanted - self._partitions).items()
+                for topic_id, indexes in _group_by_topic(requested - self._partitions).items()
             ],
             forgotten_topics_data=[
                 ForgottenTopic(*topic)
-                for topic in _group_by_topic(self._partitions - wanted).items()
+                for topic in _group_by_topic(self._partitions - requested).items()
             ],
         )
         response = self._request(ApiKey.SHARE_FETCH, request, ShareFetchResponse, wait_ms)
-        self._partitions = wanted
+        self._partitions = requested
         return {
             (topic.topic_id, data.partition_index): data
             for topic in response.responses
@@ -140,9 +141,11 @@ class ShareSession:
             check_code(response.error_code, f"group '{self._group_id}'", response.error_message)
         except BaseException as error:  # after Ctrl-C, the session epoch is unknown too
             if isinstance(error, ConnectionLostError):
+                # Mark the broker as failed, and the metadata as outdated.
                 self._cluster.give_up(self._connection)
             self._disconnect()
             raise
+        # The epoch wraps around to 1, since 0 would open a new session.
         self._session_epoch = self._session_epoch % _EPOCH_MAX + 1
         return response
 

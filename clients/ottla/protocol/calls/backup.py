@@ -26,7 +26,7 @@ class Action(StrEnum):
     """The calls for a cluster's archive, with the argument and the result of each."""
 
     STATUS = "status"
-    """Returns a `BackupStatus`."""
+    """Reads the state of the backups, and returns a `BackupStatus`."""
     PROGRESS = "progress"
     """Returns a `TopicProgress` for each restored topic, as this broker sees it."""
     LIST = "list"
@@ -35,14 +35,16 @@ class Action(StrEnum):
     """Takes a `Selection` with a name. Returns a list with the `RestorePoint`, if it was created.
     """
     FORGET = "forget"
-    """Takes a `Selection` with a name, and returns the `RestorePoint`."""
+    """Lets a named point expire like any other. Takes a `Selection` with its name, and returns the
+    `RestorePoint`.
+    """
     PRUNE = "prune"
     """Deletes the archive's unreferenced objects, and returns their number."""
     RETIRE = "retire"
     """Takes a `Selection` with a cluster id, and returns the number of deleted objects."""
     UNDELETE = "undelete"
-    """Takes a `Selection` with a name, which may be a generation or a cluster's id. Returns a
-    sentence.
+    """Cancels a pending deletion. Takes a `Selection` with a name, which may be a generation or a
+    cluster's id. Returns a sentence.
     """
     TAKE_OVER = "take-over"
     """Lets a cluster that may only read its archive write backups to it.
@@ -52,7 +54,9 @@ class Action(StrEnum):
     REPAIR = "repair"
     """Discards the archive's lost or damaged objects. Returns a sentence for each change."""
     RELEASE = "release"
-    """Takes a `Selection` with topics, and returns their names."""
+    """Lets retention apply to restored topics. Takes a `Selection` with the topics, and returns
+    their names.
+    """
     RESTORE = "restore"
     """Takes a `RestoreRequest`, and returns a `RestorePlan`."""
 
@@ -93,6 +97,7 @@ class BackupStatus:
     """The state of a cluster's backups, as one broker reports it."""
 
     url: str
+    """The address of the archive."""
     cluster_id: str
     timestamp_ms: int
     """The broker's time."""

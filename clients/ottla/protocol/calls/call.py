@@ -103,6 +103,7 @@ class Call(Generic[ArgumentsT, ResultT]):
         return self.name.split("/")[2]
 
     def right_for(self, *, validate_only: bool) -> Operation | None:
+        """Return the right on the cluster that a request needs, or None if it needs none."""
         return self.preview_right if validate_only and self.preview_right else self.right
 
 
