@@ -261,6 +261,8 @@ class Admin(ClientContext):
         """Create topics. After trying all of them, raise the ProtocolError of the first that
         failed."""
         created: dict[str, CreatedTopic] = {}
+        # After a lost response, `Change` treats TOPIC_ALREADY_EXISTS as the first attempt's
+        # success.
         creation = Change(self._cluster, ErrorCode.TOPIC_ALREADY_EXISTS)
 
         def attempt() -> None:
@@ -297,6 +299,7 @@ class Admin(ClientContext):
         """Delete topics. After trying all of them, raise the ProtocolError of the first that
         failed."""
         request = DeleteTopicsRequest(topic_names=list(names), timeout_ms=self._server_timeout_ms())
+        # After a lost response, `Change` treats a missing topic as the first attempt's success.
         deletion = Change(self._cluster, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
         def attempt() -> ProtocolError | None:
@@ -322,6 +325,7 @@ class Admin(ClientContext):
     ) -> CreatedTopic:
         """Bring back a deleted topic with its records, settings and committed offsets. Without
         `name`, it gets the name that it had."""
+        # Ottla undeletes a topic if CreateTopics has this setting with the topic's id.
         new = NewTopic(name or topic.name, -1, -1, {UNDELETE: uuid_text(topic.topic_id)})
         return self.create_topics([new], validate_only=validate_only)[0]
 
@@ -366,11 +370,11 @@ class Admin(ClientContext):
         returns when no live replica has the deleted records any more. It raises the ProtocolError
         of the first partition that the cluster refuses.
         """
-        whole = [key for key, value in before.items() if value == OffsetSpec.LATEST]
+        up_to_latest = [key for key, value in before.items() if value == OffsetSpec.LATEST]
         # Look up the ends only once: a retry must not delete records that were written in the
         # meantime.
-        wanted = {**before, **self.deletable_ends(whole)}
-        return record_deletion.delete_records(self._cluster, wanted, self._server_timeout_ms())
+        end_offsets = {**before, **self.deletable_ends(up_to_latest)}
+        return record_deletion.delete_records(self._cluster, end_offsets, self._server_timeout_ms())
 
     def describe_configs(
         self, resource: ConfigResource, names: Sequence[str] | None = None
@@ -789,8 +793,8 @@ class Admin(ClientContext):
     def undelete_backup(self, subject: str, *, validate_only: bool = False) -> str:
         """Cancel the pending deletion of a retired cluster's backups or of a restore point.
 
-        `subject` is the cluster's id, or the point's generation or former name. Returns a sentence
-        that describes the result.
+        `subject` is the cluster's id, or the generation that identifies the restore point, or the
+        point's former name. Returns a sentence that describes the result.
         """
         return backup.undelete(self._cluster, subject, validate_only)
 
@@ -1008,12 +1012,14 @@ class Admin(ClientContext):
     def _scrub(
         self, action: str, topic: str | None, broker_id: int | None, *, validate_only: bool
     ) -> list[ScrubStatus]:
+        """Send a scrub action to one broker, or to all brokers if `broker_id` is None."""
         registered = [
             broker.broker_id for broker in self.describe_cluster(include_fenced=True).brokers
         ]
         return scrub.on_each(self._cluster, registered, action, topic, broker_id, validate_only)
 
     def _server_timeout_ms(self) -> int:
+        """Return the time-out for a request, which is shorter than the client's own wait."""
         return max(1, self._options.request_timeout_ms - _DEADLINE_MARGIN_MS)
 
 

@@ -76,6 +76,7 @@ class Consumer(ClientContext):
         self._fetcher = Fetcher(self._cluster, reset=self._reset, isolation=self._isolation)
         self._membership: Membership | None = None
         self._next_commit_ms = 0
+        # The offsets that are known to be committed. `commit` sends only positions that differ.
         self._committed: dict[TopicPartition, int] = {}
 
     def _finish(self, *, has_failed: bool) -> None:
@@ -91,9 +92,9 @@ class Consumer(ClientContext):
 
     def assign_topic(self, topic: str, start: Start | int = "latest") -> None:
         """Read all partitions of a topic. Raises ProtocolError if the topic does not exist."""
-        known = self._cluster.topic(topic, wait_ms=0)
+        description = self._cluster.topic(topic, wait_ms=0)
         spec = _START_OFFSET_SPECS[start] if isinstance(start, str) else start
-        self.assign({(topic, partition.index): spec for partition in known.partitions})
+        self.assign({(topic, partition.index): spec for partition in description.partitions})
 
     def subscribe(self, topics: Iterable[str]) -> None:
         """Read these topics together with the other members of the group."""
@@ -102,6 +103,7 @@ class Consumer(ClientContext):
         self._leave()
         names = list(topics)
         for topic in names:
+            # This raises at once if the topic does not exist.
             self._cluster.topic(topic, wait_ms=0)
         self._fetcher.assign({})
         self._membership = Membership(
@@ -124,7 +126,7 @@ class Consumer(ClientContext):
     def poll(
         self, timeout_seconds: float = 1.0, max_records: int = MAX_RECORDS
     ) -> list[ConsumerRecord]:
-        """Return records as soon as there are any, or none after the time-out.
+        """Return records as soon as there are any, or an empty list after the time-out.
 
         If the group rebalances, the call may take longer than the time-out.
         """
@@ -206,6 +208,7 @@ class Consumer(ClientContext):
         self._close(commit=True)
 
     def _maintain_membership(self) -> None:
+        """Send a heartbeat and commit when they are due, and join the group again if necessary."""
         membership = self._membership
         if membership is None:
             return
@@ -236,6 +239,7 @@ class Consumer(ClientContext):
             self._options.on_retry(sentence(error))
 
     def _leave(self) -> None:
+        """Commit if `auto_commit` is on, and leave the group, if this consumer is a member."""
         if self._membership is not None:
             if self._auto_commit and self._membership.joined:
                 self._try_commit()

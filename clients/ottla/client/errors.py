@@ -98,6 +98,7 @@ _ERROR_PHRASES: dict[ErrorCode, str] = {
     ),
     ErrorCode.UNSUPPORTED_VERSION: "needs a version of the protocol that the broker does not speak",
 }
+"""The phrase that follows the subject in a message, as in "topic 'orders' already exists"."""
 
 
 def protocol_error(code: int, subject: str, message: str | None = None) -> ProtocolError:
@@ -107,17 +108,17 @@ def protocol_error(code: int, subject: str, message: str | None = None) -> Proto
     it has more detail.
     """
     try:
-        known = ErrorCode(code)
+        error_code = ErrorCode(code)
     except ValueError:
         return ProtocolError(
             ErrorCode.UNKNOWN_SERVER_ERROR, f"{subject}: the cluster returned error {code}"
         )
     if message:
-        return ProtocolError(known, message if subject in message else f"{subject}: {message}")
-    phrase = _ERROR_PHRASES.get(known)
+        return ProtocolError(error_code, message if subject in message else f"{subject}: {message}")
+    phrase = _ERROR_PHRASES.get(error_code)
     if phrase is None:
-        return ProtocolError(known, f"{subject}: the cluster returned {known.name}")
-    return ProtocolError(known, f"{subject} {phrase}")
+        return ProtocolError(error_code, f"{subject}: the cluster returned {error_code.name}")
+    return ProtocolError(error_code, f"{subject} {phrase}")
 
 
 def check_code(code: int, subject: str, message: str | None = None) -> None:

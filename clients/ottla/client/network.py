@@ -50,7 +50,8 @@ class Network(Protocol):
         ...
 
     def wait(self, transports: Sequence[Transport], timeout_ms: int) -> list[Transport]:
-        """Wait for data, and return the transports that have some, or none after the time-out.
+        """Wait for data, and return the transports that have some, or an empty list after the
+        time-out.
 
         Without transports, sleep for `timeout_ms`.
         """
@@ -82,13 +83,14 @@ class SocketTransport:
         return self._read(length, deadline)
 
     def _read(self, size: int, deadline: float) -> bytearray:
+        """Read exactly `size` bytes before `deadline`, which is in monotonic seconds."""
         data = bytearray(size)
         view = memoryview(data)
         while view:
-            left = deadline - self._monotonic()
-            if left <= 0:
+            seconds_left = deadline - self._monotonic()
+            if seconds_left <= 0:
                 raise TimeoutError("timed out")
-            self.socket.settimeout(left)
+            self.socket.settimeout(seconds_left)
             count = self.socket.recv_into(view)
             if count == 0:
                 raise ConnectionResetError("closed by the other side")

@@ -82,8 +82,8 @@ class Producer(ClientContext):
     - `compression`: a `Compression` or its name.
     - `batch_bytes`, `linger_ms`: a batch is sent at that size or age, whichever comes first.
     - `buffer_bytes`: `send` waits while undelivered records take up more than this.
-    - `delivery_seconds`: the limit from the first attempt to the confirmation, all retries
-      included.
+    - `delivery_seconds`: the longest time from a batch's first attempt to its acknowledgement, all
+      retries included.
 
     `source` is the random generator that chooses partitions for records without a key.
     `partitioner` maps a key to a partition.
@@ -121,9 +121,13 @@ class Producer(ClientContext):
         self._delivery_ms = round(delivery_seconds * 1000)
         self._accumulator = Accumulator(batch_bytes, linger_ms)
         self._partitioner = Partitioner(source or random.Random(), partitioner)
+        # At most one request is in flight for each leader. The key is the leader's broker id.
         self._in_flight: dict[int, _InFlight] = {}
         self._producer: tuple[int, int] | None = None  # producer id, producer epoch
+        # The next sequence number of each partition.
         self._sequences: dict[TopicPartition, int] = {}
+        # The last error and the number of failed records without `on_delivery`, for `flush` to
+        # raise.
         self._failure: OttlaError | None = None
         self._failed_unreported = 0
         self.sent = 0
@@ -167,7 +171,7 @@ class Producer(ClientContext):
             )
         if timestamp_ms is None:
             timestamp_ms = self._options.clock.timestamp_ms()
-        closed = self._accumulator.append(
+        has_closed_batch = self._accumulator.append(
             (topic, partition),
             key,
             value,
@@ -177,7 +181,7 @@ class Producer(ClientContext):
             self._cluster.now_ms(),
         )
         self.sent += 1
-        if closed:
+        if has_closed_batch:
             if not key:
                 self._partitioner.batch_done(metadata, partition)
             self.poll()
@@ -251,9 +255,10 @@ class Producer(ClientContext):
             if batch.first_try_ms is None:
                 batch.first_try_ms = now_ms
         try:
-            failures: Mapping[str, ProtocolError] = {}
+            topic_errors: Mapping[str, ProtocolError] = {}
+            # `stale` means that an error has cast doubt on the cached leaders.
             if self._cluster.stale:
-                failures = self._cluster.refresh({batch.key[0] for batch in ready})
+                topic_errors = self._cluster.refresh({batch.key[0] for batch in ready})
             self._prepare(ready)
         except OttlaError as error:
             if not self._cluster.may_retry(error):
@@ -263,15 +268,15 @@ class Producer(ClientContext):
             return
         by_leader: dict[int, list[Batch]] = defaultdict(list)
         for batch in ready:
-            known = self._cluster.leader(*batch.key)
-            if known is None or known.leader_id is None:
+            description = self._cluster.leader(*batch.key)
+            if description is None or description.leader_id is None:
                 self._retry_or_fail(
                     batch,
-                    failures.get(batch.key[0])
+                    topic_errors.get(batch.key[0])
                     or protocol_error(ErrorCode.LEADER_NOT_AVAILABLE, batch.subject),
                 )
-            elif known.leader_id not in self._in_flight:
-                by_leader[known.leader_id].append(batch)
+            elif description.leader_id not in self._in_flight:
+                by_leader[description.leader_id].append(batch)
         for leader_id, batches in by_leader.items():
             self._send(leader_id, batches)
 
@@ -331,6 +336,7 @@ class Producer(ClientContext):
         return None
 
     def _request_producer_id(self) -> tuple[int, int]:
+        """Return a new producer id and epoch, and restart all sequence numbers."""
         response = self._cluster.ask(
             ApiKey.INIT_PRODUCER_ID,
             InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=60_000),
@@ -344,10 +350,12 @@ class Producer(ClientContext):
         """Process the responses that arrive within `wait_ms`."""
         if not self._in_flight:
             return
-        by_connection = {flight.connection: leader for leader, flight in self._in_flight.items()}
-        ready = self._cluster.wait_responses(list(by_connection), wait_ms)
+        leader_by_connection = {
+            flight.connection: leader for leader, flight in self._in_flight.items()
+        }
+        ready = self._cluster.wait_responses(list(leader_by_connection), wait_ms)
         for connection in ready:
-            leader_id = by_connection[connection]
+            leader_id = leader_by_connection[connection]
             flight = self._in_flight.pop(leader_id)
             for batch in flight.batches.values():
                 batch.in_flight = False
@@ -408,6 +416,7 @@ class Producer(ClientContext):
             if now_ms - flight.sent_ms <= limit_ms:
                 continue
             del self._in_flight[leader_id]
+            # `give_up` closes the connection, and returns the error to report.
             error = self._cluster.give_up(flight.connection)
             for batch in flight.batches.values():
                 batch.in_flight = False
@@ -427,6 +436,7 @@ class Producer(ClientContext):
             )
 
     def _complete_batch(self, batch: Batch, base_offset: int | None) -> None:
+        """Remove a delivered batch, and call the `on_delivery` of its records."""
         self._accumulator.done(batch)
         self.delivered += batch.count
         for position, on_delivery in enumerate(batch.on_delivery):
@@ -435,6 +445,7 @@ class Producer(ClientContext):
                 on_delivery(Delivery(*batch.key, offset, None))
 
     def _fail(self, batch: Batch, error: OttlaError) -> None:
+        """Remove a batch that has failed for good, and report the error for each of its records."""
         self._accumulator.failed(batch)
         self.failed += batch.count
         self._after_failure(batch, error)
@@ -446,6 +457,7 @@ class Producer(ClientContext):
                 on_delivery(Delivery(*batch.key, None, error))
 
     def _after_failure(self, batch: Batch, error: OttlaError) -> None:
+        """Update the producer's state after a batch has failed for good."""
         if batch.base_sequence != NO_SEQUENCE:
             # The broker may or may not have appended the failed batch, so the next sequence number
             # is unknown. Start again with a new producer id.

@@ -60,7 +60,10 @@ def add_voter(
     internal: tuple[str, int] | None,
     timeout_ms: int,
 ) -> None:
-    """Add a voter. Return once the new set of voters is committed."""
+    """Add a voter. Return once the new set of voters is committed.
+
+    `raft` and `internal` are the host and port of the node's two listeners.
+    """
     listeners = [Listener("RAFT", *raft)]
     if internal is not None:
         listeners.append(Listener("INTERNAL", *internal))
@@ -86,6 +89,7 @@ def remove_voter(cluster: Cluster, node_id: int, directory_id: Uuid | None) -> N
     If `directory_id` is None, any directory matches.
     """
     request = RemoveRaftVoterRequest(None, node_id, directory_id or NIL_UUID)
+    # After a lost response, VOTER_NOT_FOUND may mean that the first attempt succeeded.
     change = Change(cluster, ErrorCode.VOTER_NOT_FOUND)
 
     def attempt() -> None:
@@ -105,6 +109,7 @@ def _voter_directory_ids(cluster: Cluster) -> dict[int, Uuid | None]:
 
 
 def _to_quorum_replicas(states: Sequence[ReplicaState], end: int) -> tuple[QuorumReplica, ...]:
+    """Convert the replicas' states, sorted by id. Each lag is measured from the offset `end`."""
     return tuple(
         QuorumReplica(
             node_id=state.replica_id,

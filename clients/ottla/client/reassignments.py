@@ -55,6 +55,7 @@ class OngoingReassignment:
 
     @property
     def target(self) -> tuple[int, ...]:
+        """The replicas that the partition has after the reassignment."""
         return tuple(broker for broker in self.replicas if broker not in self.removing)
 
 
@@ -78,7 +79,8 @@ class LogDirectoryDescription:
 def alter_reassignments(
     cluster: Cluster, targets: Mapping[TopicPartition, Sequence[int] | None], timeout_ms: int
 ) -> None:
-    """Begin to move partitions to the given replicas. None cancels a partition's reassignment.
+    """Begin to move partitions to the given replicas. A target of None cancels the partition's
+    reassignment.
 
     After trying all partitions, raise the ProtocolError of the first that was refused:
     UNKNOWN_TOPIC_OR_PARTITION, INVALID_REPLICA_ASSIGNMENT, NO_REASSIGNMENT_IN_PROGRESS.
@@ -96,6 +98,7 @@ def cancel_reassignments(
 def _alter(
     cluster: Cluster, targets: Mapping[TopicPartition, Sequence[int] | None], timeout_ms: int
 ) -> dict[TopicPartition, ProtocolError]:
+    """Send the reassignments, and return the error of each partition that was refused."""
     topics: dict[str, list[ReassignablePartition]] = {}
     for (topic, index), replicas in sorted(targets.items(), key=lambda item: item[0]):
         topics.setdefault(topic, []).append(

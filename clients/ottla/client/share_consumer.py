@@ -56,6 +56,7 @@ class ShareConsumer(ClientContext):
         self._group = group
         self._membership: ShareMembership | None = None
         self._fetcher: ShareFetcher | None = None
+        # The records of the last `poll`, with their acknowledgements.
         self._delivery: Delivery | None = None
 
     def _finish(self, *, has_failed: bool) -> None:
@@ -81,8 +82,8 @@ class ShareConsumer(ClientContext):
     def poll(
         self, timeout_seconds: float = 1.0, max_records: int = MAX_RECORDS
     ) -> list[ShareRecord]:
-        """Send the pending acknowledgements, then acquire at most `max_records` records. Return
-        none after the time-out.
+        """Send the pending acknowledgements, then acquire at most `max_records` records. Returns an
+        empty list after the time-out.
 
         If a broker does not respond, the call may take longer. Raises ClientError if a record of
         the last call is not acknowledged.
@@ -165,6 +166,7 @@ class ShareConsumer(ClientContext):
         self._delivery.decide(record, kind)
 
     def _leave(self) -> None:
+        """Send the pending acknowledgements, close the share sessions, and leave the group."""
         try:
             self.commit()
         finally:

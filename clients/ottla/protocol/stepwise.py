@@ -23,6 +23,7 @@ T = TypeVar("T")
 
 STEP_ELEMENTS: Final = 64
 SHORT_ELEMENTS_MAX: Final = 16
+"""The most elements per array in a message that `decode_if_short` accepts."""
 TEXT_BYTES_MAX: Final = 64 * 1024
 """The longest text, since a text is decoded in one step. Kafka accepts 32,767 bytes."""
 _TEXT_BYTES_PER_ELEMENT: Final = 1024
@@ -174,8 +175,9 @@ def decode_if_short(kind: Any, data: Buffer, offset: int, version: int) -> Any |
 
 def has_more_elements(message: Message, limit: int) -> bool:
     """Return whether the arrays of `message` have more than `limit` elements in all."""
-    found: list[Any] = [message]
-    for item in found:
+    structures: list[Any] = [message]
+    # The list grows during the loop, so that nested structures are visited too.
+    for item in structures:
         for name in _nested_fields(item.__class__):
             value = getattr(item, name)
             if isinstance(value, list | tuple):
@@ -183,13 +185,14 @@ def has_more_elements(message: Message, limit: int) -> bool:
                 if limit < 0:
                     return True
                 if value and _nested_fields(value[0].__class__):
-                    found += value
+                    structures += value
             elif value is not None:
-                found.append(value)
+                structures.append(value)
     return False
 
 
 @cache
 def _nested_fields(kind: Any) -> tuple[str, ...]:
+    """Return the names of a message class's fields that can contain arrays or structures."""
     fields = dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ()
     return tuple(field.name for field in fields if not str(field.type).startswith(_SCALARS))

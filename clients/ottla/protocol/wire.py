@@ -152,8 +152,9 @@ def _read_paced(
 
 
 def _number_array_reader(code: str) -> _ArrayReader[int]:
+    """Return a reader for arrays of the numbers that have the `struct` format `code`."""
     size = struct.calcsize(">" + code)
-    short = [array_struct.unpack_from for array_struct in _short_array_structs(code)]
+    short_unpackers = [array_struct.unpack_from for array_struct in _short_array_structs(code)]
 
     def read(
         data: Buffer, position: int, count: int, pacer: Pacer | None = None
@@ -164,19 +165,19 @@ def _number_array_reader(code: str) -> _ArrayReader[int]:
         if pacer is not None:
             return _read_paced(read, data, position, count, pacer)
         if count <= _SHORT_ARRAY_MAX:
-            return list(short[count](data, position)), end
+            return list(short_unpackers[count](data, position)), end
         return list(struct.unpack_from(f">{count}{code}", data, position)), end
 
     return read
 
 
 def _number_array_writer(code: str) -> Callable[[bytearray, Sequence[int]], None]:
-    short = [array_struct.pack for array_struct in _short_array_structs(code)]
+    short_packers = [array_struct.pack for array_struct in _short_array_structs(code)]
 
     def write(out: bytearray, values: Sequence[int]) -> None:
         count = len(values)
         if count <= _SHORT_ARRAY_MAX:
-            out += short[count](*values)
+            out += short_packers[count](*values)
         else:
             out += struct.pack(f">{count}{code}", *values)
 
@@ -218,6 +219,7 @@ def read_string_array(
     for _ in range(count) if pacer is None else pacer.reading(texts, count):
         size = data[position] << 8 | data[position + 1]
         position += 2
+        # As a signed int16 this length is negative, which means null.
         if size > 32767:
             raise null_fault("a text in an array")
         end = position + size

@@ -46,6 +46,7 @@ def describe_accounts(cluster: Cluster, names: Sequence[str] | None) -> list[Acc
 
 
 def _fetch_statuses(connection: Connection, selection: UserSelection) -> tuple[UserStatus, ...]:
+    """Ask one broker about the selected users. The result is empty if the broker lacks the call."""
     try:
         return send_call(connection, table.USER_DESCRIBE, selection, subject="users")
     except UnsupportedApiError:
@@ -94,6 +95,7 @@ def describe_cut_off(cluster: Cluster, name: str) -> CutOffEffect | None:
 
 
 def change_password(cluster: Cluster, name: str, current: str, new: str) -> None:
+    """Change the caller's own password, keeping its SCRAM mechanisms and iteration counts."""
     if not new:
         raise ConfigError("the password is empty")
     # Check the broker's support before sending the current password. A broker without this call
@@ -113,6 +115,8 @@ def change_password(cluster: Cluster, name: str, current: str, new: str) -> None
 def _alter(
     cluster: Cluster, name: str, call: Call[ArgumentsT, tuple[int, ...]], change: ArgumentsT
 ) -> list[int]:
+    """Send a change with retries, and return the brokers that have not confirmed it."""
+
     def attempt() -> list[int]:
         connection, subject = cluster.control(), f"user '{name}'"
         return [

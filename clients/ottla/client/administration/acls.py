@@ -108,6 +108,7 @@ def delete_acls(cluster: Cluster, filters: Sequence[AclFilter]) -> list[Acl]:
             check_code(result.error_code, _ERROR_SUBJECT, result.error_message)
             for entry in result.matching_acls:
                 check_code(entry.error_code, _ERROR_SUBJECT, entry.error_message)
+                # In this response, each entry also has the fields of its resource.
                 removed[_to_acl(entry, entry)] = None
         return list(removed)
 

@@ -53,22 +53,27 @@ def create_point(cluster: Cluster, name: str, validate_only: bool) -> RestorePoi
 
 
 def forget_point(cluster: Cluster, name: str, validate_only: bool) -> RestorePoint:
+    """Let a named restore point expire like any other."""
     return _call(cluster, table.ARCHIVE_FORGET, Selection(point_name=name), validate_only)
 
 
 def prune(cluster: Cluster, now: bool, validate_only: bool) -> int:
+    """Delete the unreferenced objects of the archive, and return their number."""
     return _call(cluster, table.ARCHIVE_PRUNE, Selection(is_hurried=now), validate_only)
 
 
 def undelete(cluster: Cluster, subject: str, validate_only: bool) -> str:
+    """Cancel the pending deletion of a restore point or of a retired cluster's backups."""
     return _call(cluster, table.ARCHIVE_UNDELETE, Selection(point_name=subject), validate_only)
 
 
 def take_over(cluster: Cluster, validate_only: bool) -> list[str]:
+    """Let a cluster that may only read its archive write to it, and describe the changes."""
     return [*_call(cluster, table.ARCHIVE_TAKE_OVER, Selection(), validate_only)]
 
 
 def retire(cluster: Cluster, cluster_id: str, validate_only: bool) -> int:
+    """Delete the restore points of a cluster that does not exist any more."""
     result = _call(cluster, table.ARCHIVE_RETIRE, Selection(cluster_id=cluster_id), validate_only)
     return result if isinstance(result, int) else 0
 
@@ -90,6 +95,7 @@ def restore(cluster: Cluster, request: RestoreRequest) -> RestorePlan:
 
 
 def release(cluster: Cluster, topics: Sequence[str], validate_only: bool) -> list[str]:
+    """Let retention apply to restored topics again, and return their names."""
     selection = Selection(topics=tuple(topics))
     return [*_call(cluster, table.ARCHIVE_RELEASE, selection, validate_only)]
 
@@ -152,19 +158,20 @@ def restore_progress(cluster: Cluster) -> list[TopicProgress]:
 
 
 def _sum_progress(reports: Iterable[TopicProgress]) -> list[TopicProgress]:
+    """Combine the brokers' reports into one report for each topic."""
     sums: dict[str, TopicProgress] = {}
     for report in reports:
-        known = sums.get(report.name)
+        subtotal = sums.get(report.name)
         sums[report.name] = (
             report
-            if known is None
+            if subtotal is None
             else replace(
-                known,
-                is_finished=known.is_finished and report.is_finished,
-                downloaded_bytes=known.downloaded_bytes + report.downloaded_bytes,
-                total_bytes=known.total_bytes + report.total_bytes,
-                error=known.error or report.error,
-                expired=_merge_expired(known.expired, report.expired),
+                subtotal,
+                is_finished=subtotal.is_finished and report.is_finished,
+                downloaded_bytes=subtotal.downloaded_bytes + report.downloaded_bytes,
+                total_bytes=subtotal.total_bytes + report.total_bytes,
+                error=subtotal.error or report.error,
+                expired=_merge_expired(subtotal.expired, report.expired),
             )
         )
     return [sums[name] for name in sorted(sums)]

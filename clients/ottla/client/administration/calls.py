@@ -61,6 +61,7 @@ def send_call(
     message of any other error begins with `subject`, unless the broker's message already contains
     `subject`.
     """
+    # A call that changes nothing is always sent with `validate_only`.
     validate_only = validate_only or not call.changes
     if_unknown = if_unknown or f"the broker at {connection.address} has no call {call.name}"
     if not _serves_ottla_call(connection):
@@ -77,6 +78,7 @@ def send_call(
     )
     response = _exchange(connection, request, timeout_ms)
     message = response.error_message
+    # The broker is still working on the call, and the caller may repeat it.
     if response.is_pending or old_form.reports_pending(message):
         raise CallPendingError(message)
     if response.is_unknown:
@@ -98,6 +100,7 @@ def _exchange(
 
 
 def _serves_ottla_call(connection: Connection) -> bool:
+    """Return whether this connection can use OttlaCall. The first use sends the probe."""
     if connection.serves_ottla_call is None:
         try:
             is_served = connection.address not in _rejecting_addresses and _probe(connection)

@@ -16,7 +16,9 @@ from ottla.protocol.extensions.deleted_topics import UndeletableTopic
 
 
 def list_deleted(cluster: Cluster) -> list[UndeletableTopic]:
-    """Return the deleted topics, or none if the cluster lacks the call, as Apache Kafka does."""
+    """Return the deleted topics, or an empty list if the cluster lacks the call, as Apache Kafka
+    does.
+    """
     try:
         topics = cluster.retry(
             "listing deleted topics",

@@ -95,6 +95,7 @@ def _fetch_broker_levels(connection: Connection, broker_id: int) -> BrokerLevels
 
 
 def _fetch_broker_version(connection: Connection, broker_id: int) -> str | None:
+    """Return the broker's software version, which it reports as a setting, or None."""
     resource = DescribeConfigsResource(ResourceKind.BROKER, str(broker_id), ["ottla.version"])
     response = connection.request(
         ApiKey.DESCRIBE_CONFIGS, DescribeConfigsRequest([resource]), DescribeConfigsResponse
@@ -110,13 +111,13 @@ def describe_controller_levels(
     Brokers and active controllers of the first release do not know these levels. The result then
     lacks the controllers.
     """
-    wanted = list(node_ids)
+    controller_ids = list(node_ids)
 
     def attempt() -> dict[int, NodeLevels]:
         levels: dict[int, NodeLevels] = {}
         cluster.metadata([])
         for broker_id in sorted(cluster.brokers):
-            missing = [node_id for node_id in wanted if node_id not in levels]
+            missing = [node_id for node_id in controller_ids if node_id not in levels]
             if not missing:
                 break
             levels |= _fetch_controller_levels(cluster.connection(broker_id), missing)
@@ -126,6 +127,7 @@ def describe_controller_levels(
 
 
 def _fetch_controller_levels(connection: Connection, node_ids: list[int]) -> dict[int, NodeLevels]:
+    """Ask one broker for the levels of controllers, which it reports as their settings."""
     resources = [DescribeConfigsResource(ResourceKind.BROKER, str(node_id)) for node_id in node_ids]
     response = connection.request(
         ApiKey.DESCRIBE_CONFIGS, DescribeConfigsRequest(resources), DescribeConfigsResponse

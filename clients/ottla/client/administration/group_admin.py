@@ -1,4 +1,8 @@
-"""Administration of groups: list and describe them, set and delete offsets, delete groups."""
+"""Administration of groups: list and describe them, set and delete offsets, delete groups.
+
+A `GroupCoordinatorLink` is a connection to a group's coordinator, and its `forget` closes that
+connection.
+"""
 
 from __future__ import annotations
 
@@ -80,6 +84,7 @@ def describe_at(link: GroupCoordinatorLink) -> GroupDescription:
     )
     group = response.groups[0]
     if group.error_code == ErrorCode.GROUP_ID_NOT_FOUND or group.group_state == "Dead":
+        # DescribeGroups knows only classic groups, so try the APIs of the other group types.
         description = describe_by_type(link)
         if description is not None:
             return description
@@ -173,7 +178,7 @@ def delete_offsets(cluster: Cluster, group_id: str, partitions: Iterable[TopicPa
                 if code in _ERROR_MESSAGES:
                     return protocol_error(code, subject, _ERROR_MESSAGES[ErrorCode(code)])
                 if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                    # returned, not raised, so it is not retried.
+                    # Return the error instead of raising it, so that it is not retried.
                     return protocol_error(code, subject)
                 check_code(code, subject)
         return None

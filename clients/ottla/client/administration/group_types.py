@@ -89,6 +89,7 @@ def _describe_streams_group(link: GroupCoordinatorLink) -> GroupDescription | No
         return None
     link.check(group.error_code, message=group.error_message)
     subtopologies = None if group.topology is None else group.topology.subtopologies
+    # The input topics of each subtopology.
     sources = {
         subtopology.subtopology_id: [
             *subtopology.source_topics,
@@ -104,14 +105,18 @@ def _describe_streams_group(link: GroupCoordinatorLink) -> GroupDescription | No
             _flatten_task_ids(member.assignment.standby_tasks),
             _flatten_task_ids(member.assignment.warmup_tasks),
         )
-        read = tuple((topic, i) for name, i in tasks.active for topic in sources.get(name, ()))
+        input_partitions = tuple(
+            (topic, i)
+            for subtopology_id, i in tasks.active
+            for topic in sources.get(subtopology_id, ())
+        )
         members.append(
             GroupMember(
                 member.member_id,
                 member.instance_id,
                 member.client_id,
                 member.client_host,
-                read,
+                input_partitions,
                 tasks,
             )
         )

@@ -18,6 +18,7 @@ from ottla.protocol.calls.lookups import HiddenQuestion
 from ottla.protocol.extensions.hidden import Listing
 
 _UNKNOWN_RESOURCE_ERRORS = (ErrorCode.INVALID_REQUEST, ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
+"""The errors with which a broker rejects the question itself."""
 
 
 def has_hidden_topics(cluster: Cluster) -> bool:

@@ -37,12 +37,12 @@ def connected(
     Raises ConnectionLostError, or UnsupportedApiError if the broker lacks this feature (Apache
     Kafka, and Ottla before 0.6).
     """
-    for is_last in (False, True):
+    for is_last_attempt in (False, True):
         with closing(Connection.open(address, options)) as connection:
             try:
                 status = _call(connection, validate_only=True)
             except ConnectionLostError:
-                if is_last:
+                if is_last_attempt:
                     raise
                 # Try once more, because a broker closes all connections when its isolation begins.
                 continue
@@ -64,6 +64,7 @@ def serve_reads(
                 if status.broker_id != broker_id:
                     failures.append(f"{address} is broker {status.broker_id}")
                     continue
+                # `refusal` is the broker's reason for not serving reads.
                 if status.refusal:
                     raise OttlaError(status.refusal)
                 if not validate_only:

@@ -129,6 +129,7 @@ def _split_into_calls(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
 
 
 def links(cluster: Cluster) -> list[Link]:
+    """Return the mirror links that copy into the cluster."""
     return [*ask(cluster, Action.LIST, Selection(), tuple[Link, ...])]
 
 
@@ -176,6 +177,7 @@ def switch(
 
 
 def reverse(cluster: Cluster, request: ReverseRequest, validate_only: bool) -> ReverseReport:
+    """Let the former source copy from the promoted cluster. Raises SwitchError for obstacles."""
     links(cluster)  # As in `define`, do not send a secret to a broker that lacks mirroring
     action = Action.REVERSE_EXCLUDING if request.excluded_topics else Action.REVERSE
     report = ask(cluster, action, request, ReverseReport, validate_only=validate_only)
@@ -222,6 +224,7 @@ class Verification:
     equal_group_offsets: int = 0
     differences: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    """Findings that do not count as differences."""
 
     @property
     def is_equal(self) -> bool:
@@ -239,15 +242,15 @@ def verify(
 
     Only the records that the source has when the comparison starts are compared. Otherwise a
     growing source could delay the end forever. If the link has not copied something yet, the
-    comparison waits for `patience_ms` and then reports a difference.
+    comparison waits up to `patience_ms` and then reports a difference.
     """
     deadline_ms = cluster.now_ms() + patience_ms
 
     def compare(names: tuple[str, ...]) -> Comparison:
         while True:
-            part = ask(cluster, Action.VERIFY, Selection(name=name, topics=names), Comparison)
-            if not part.differences or cluster.now_ms() >= deadline_ms:
-                return part
+            comparison = ask(cluster, Action.VERIFY, Selection(name=name, topics=names), Comparison)
+            if not comparison.differences or cluster.now_ms() >= deadline_ms:
+                return comparison
             cluster.pause(POLL_MS)
 
     general = Comparison() if topics else compare(())
@@ -262,11 +265,11 @@ def verify(
         verification.differences.append("the link has no topic so far")
     ranges: list[RecordRange] = []
     for names in _split_into_calls([topic.name for topic in link_topics]):
-        part = compare(names)
-        ranges += part.ranges
-        verification.equal_group_offsets += part.equal_group_offsets
-        verification.differences += part.differences
-        verification.notes += [note for note in part.notes if note not in verification.notes]
+        comparison = compare(names)
+        ranges += comparison.ranges
+        verification.equal_group_offsets += comparison.equal_group_offsets
+        verification.differences += comparison.differences
+        verification.notes += [note for note in comparison.notes if note not in verification.notes]
     verification.partition_count = len(ranges)
     _compare_records(cluster, ranges, verification, patience_ms, on_progress)
     _add_link_differences(verification, status(cluster, name, topics), is_whole=not topics)
@@ -281,7 +284,10 @@ def _add_link_differences(
     `is_whole` is true if all topics of the link were compared. Otherwise only differences in
     records and schemas count as differences, and the others become notes.
     """
-    reported = {*latest.skipped_topics, *(t.name for t in latest.topics if t.state == STOPPED)}
+    reported_topics = {
+        *latest.skipped_topics,
+        *(t.name for t in latest.topics if t.state == STOPPED),
+    }
     for difference in latest.differences:
         concerns_copied_data = difference.kind in (RECORDS, SCHEMAS)
         if str(difference) in (*verification.differences, *verification.notes) or (
@@ -291,7 +297,7 @@ def _add_link_differences(
         is_reported = (
             (concerns_copied_data or difference.kind == TOPICS)
             and difference.names
-            and reported >= {*difference.names}
+            and reported_topics >= {*difference.names}
         )
         if difference.severity == NOTE or is_reported or not (is_whole or concerns_copied_data):
             verification.notes.append(str(difference))
@@ -306,32 +312,45 @@ def _compare_records(
     patience_ms: int,
     on_progress: Callable[[int, int], None] | None,
 ) -> None:
+    """Compare the ranges of offsets piece by piece, and add the results to `verification`.
+
+    The comparison ends early if it makes no progress for `patience_ms`.
+    """
     remaining = [*ranges]
-    done, total = 0, sum(part.end_offset - part.start_offset for part in remaining)
+    compared_offsets, total = (
+        0,
+        sum(record_range.end_offset - record_range.start_offset for record_range in remaining),
+    )
     last_progress_ms = cluster.now_ms()
     while remaining:
-        current, remaining, done_before = remaining, [], done
-        for part, step in _compare_next_parts(cluster, current):
-            verification.equal_records += step.equal_records
-            verification.compacted_records += step.compacted_records
-            reached = part.end_offset if step.difference else min(step.next_offset, part.end_offset)
-            if step.difference:
-                verification.differences.append(f"{part.topic}-{part.partition}: {step.difference}")
-            elif reached < part.end_offset:
-                remaining.append(replace(part, start_offset=reached))
-            done += reached - part.start_offset
+        current, remaining, compared_before = remaining, [], compared_offsets
+        for record_range, comparison in _compare_next_parts(cluster, current):
+            verification.equal_records += comparison.equal_records
+            verification.compacted_records += comparison.compacted_records
+            reached_offset = (
+                record_range.end_offset
+                if comparison.difference
+                else min(comparison.next_offset, record_range.end_offset)
+            )
+            if comparison.difference:
+                verification.differences.append(
+                    f"{record_range.topic}-{record_range.partition}: {comparison.difference}"
+                )
+            elif reached_offset < record_range.end_offset:
+                remaining.append(replace(record_range, start_offset=reached_offset))
+            compared_offsets += reached_offset - record_range.start_offset
             if on_progress and total:
-                on_progress(done, total)
-        if done > done_before:
+                on_progress(compared_offsets, total)
+        if compared_offsets > compared_before:
             last_progress_ms = cluster.now_ms()
         elif cluster.now_ms() - last_progress_ms >= patience_ms:
             break
         else:
             cluster.pause(POLL_MS)
     verification.differences += [
-        f"{part.topic}-{part.partition}: the copy lacks the offsets {part.start_offset} to "
-        f"{part.end_offset - 1}"
-        for part in remaining
+        f"{gap.topic}-{gap.partition}: the copy lacks the offsets {gap.start_offset} to "
+        f"{gap.end_offset - 1}"
+        for gap in remaining
     ]
 
 
@@ -342,13 +361,16 @@ def _compare_next_parts(
 
     Ranges with the same leader are sent in one call, to save round trips.
     """
-    cluster.retry("looking up leaders", lambda: cluster.refresh({part.topic for part in ranges}))
+    cluster.retry(
+        "looking up leaders",
+        lambda: cluster.refresh({record_range.topic for record_range in ranges}),
+    )
     by_leader: dict[int, list[RecordRange]] = {}
-    for part in ranges:
-        known = cluster.leader(part.topic, part.partition)
-        if known is not None and known.leader_id is not None:
-            by_leader.setdefault(known.leader_id, []).append(part)
-    steps: dict[RecordRange, RecordComparison] = {}
+    for record_range in ranges:
+        description = cluster.leader(record_range.topic, record_range.partition)
+        if description is not None and description.leader_id is not None:
+            by_leader.setdefault(description.leader_id, []).append(record_range)
+    comparisons_by_range: dict[RecordRange, RecordComparison] = {}
     for leader_id, leader_ranges in by_leader.items():
         # An error may mean that the leader has moved, or that its release lacks this call.
         # `_compare_next_part` then compares each range separately, with retries.
@@ -356,16 +378,20 @@ def _compare_next_parts(
             connect = partial(cluster.connection, leader_id)
             for chunk in _split_into_calls(leader_ranges):
                 request = RecordRanges(name=chunk[0].name, ranges=chunk)
-                kind = tuple[RecordComparison, ...]
+                result_type = tuple[RecordComparison, ...]
                 comparisons = ask(
-                    cluster, Action.VERIFY_RANGES, request, kind, connect=connect, retry_ms=0
+                    cluster, Action.VERIFY_RANGES, request, result_type, connect=connect, retry_ms=0
                 )
-                steps.update(zip(chunk, comparisons, strict=True))
-    for part in ranges:
-        yield part, steps.get(part) or _compare_next_part(cluster, part)
+                comparisons_by_range.update(zip(chunk, comparisons, strict=True))
+    for record_range in ranges:
+        yield (
+            record_range,
+            comparisons_by_range.get(record_range) or _compare_next_part(cluster, record_range),
+        )
 
 
 def _compare_next_part(cluster: Cluster, part: RecordRange) -> RecordComparison:
+    """Ask the partition's leader to compare the beginning of one range, with retries."""
     is_retry = False
 
     def leader() -> Connection:
@@ -373,11 +399,11 @@ def _compare_next_part(cluster: Cluster, part: RecordRange) -> RecordComparison:
         if is_retry or part.topic not in cluster.topics:
             cluster.refresh([part.topic])
         is_retry = True
-        known = cluster.leader(part.topic, part.partition)
-        if known is None or known.leader_id is None:
+        description = cluster.leader(part.topic, part.partition)
+        if description is None or description.leader_id is None:
             raise ProtocolError(
                 ErrorCode.LEADER_NOT_AVAILABLE, f"{part.topic}-{part.partition} has no leader"
             )
-        return cluster.connection(known.leader_id)
+        return cluster.connection(description.leader_id)
 
     return ask(cluster, Action.VERIFY_RECORDS, part, RecordComparison, connect=leader)

@@ -33,6 +33,7 @@ from ottla.protocol.calls.moves import (
 
 
 def has_goals(cluster: Cluster) -> bool:
+    """Return whether the cluster supports goals."""
     if finalized_level(cluster) < Level.GOALS:
         return False
     try:
@@ -55,12 +56,14 @@ def holdings(cluster: Cluster, broker_id: int) -> Holdings:
 def set_goals(
     cluster: Cluster, goals: Sequence[Goal], rate: int | None, validate_only: bool
 ) -> list[Change]:
+    """Store the goals, and return the planned moves. `rate` is in bytes per second."""
     arguments = Arguments(goals=tuple(goals), rate=rate)
     result = _call(cluster, table.MOVES_SET_GOALS, arguments, validate_only)
     return [*result]
 
 
 def withdraw_goals(cluster: Cluster, topics: Sequence[str], validate_only: bool) -> list[Goal]:
+    """Withdraw the goals that move `topics`, or all goals if it is empty, and return them."""
     result = _call(
         cluster, table.MOVES_WITHDRAW_GOALS, Arguments(topics=tuple(topics)), validate_only
     )
@@ -73,6 +76,7 @@ def reassign(
     rate: int | None,
     validate_only: bool,
 ) -> list[Change]:
+    """Begin to move partitions, and return the changes. `rate` is in bytes per second."""
     # Many partitions need several calls, and each call validates only its own partitions. Validate
     # all of them before the first move begins.
     if len(targets) > PARTITIONS_MAX and not validate_only:

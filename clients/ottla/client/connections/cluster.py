@@ -54,6 +54,7 @@ Response = TypeVar("Response", bound=Message)
 
 DEFAULT_PORT = 9092
 _METADATA_VERSION_WITH_CURRENT_EPOCHS = 9
+"""From this version on, the leader epochs in Metadata are reliable (see `fencing_epoch`)."""
 SWITCH_BROKER_AFTER_MS: Final = 2_000
 """How long an operation fails before the client requests metadata from another broker.
 
@@ -130,6 +131,7 @@ class Cluster(ClientContext):
         self._control: Connection | None = None
         self._connections: dict[int, Connection] = {}
         self._witnesses = Witnesses(options, self._connect, self._each)
+        # The leader epochs that this client has seen, with which it detects outdated metadata.
         self._epochs = LeaderEpochs()
         self._was_connected = False
         self._has_current_epochs = True
@@ -160,12 +162,16 @@ class Cluster(ClientContext):
             self._witnesses.note_failure(self._control.address)
             self._control = None
         candidates = self._witnesses.order_by_reliability([*self.brokers.values(), *self.bootstrap])
-        full_ms = self.options.connect_timeout_ms
+        full_timeout_ms = self.options.connect_timeout_ms
         # Try each address with a short time-out first, so that a broker that hangs delays the
         # others only briefly. An address that timed out is tried again at the end, with the full
         # time-out.
-        first_ms = min(self._witnesses.step_ms, full_ms) if len(candidates) > 1 else full_ms
-        attempts = [(address, first_ms) for address in candidates]
+        first_timeout_ms = (
+            min(self._witnesses.step_ms, full_timeout_ms)
+            if len(candidates) > 1
+            else full_timeout_ms
+        )
+        attempts = [(address, first_timeout_ms) for address in candidates]
         reasons: dict[Address, str] = {}
         while attempts:
             address, step_ms = attempts.pop(0)
@@ -175,8 +181,8 @@ class Cluster(ClientContext):
             except ConnectionLostError as error:
                 reasons[address] = str(error)
                 self._witnesses.note_failure(address)
-                if step_ms < full_ms and self.now_ms() - started_ms >= step_ms - 1:
-                    attempts.append((address, full_ms))
+                if step_ms < full_timeout_ms and self.now_ms() - started_ms >= step_ms - 1:
+                    attempts.append((address, full_timeout_ms))
                 continue
             self._witnesses.note_connection(self.now_ms() - started_ms)
             self._was_connected = True
@@ -186,12 +192,14 @@ class Cluster(ClientContext):
         )
 
     def _connect(self, address: Address, step_ms: int) -> Connection:
+        """Open a connection. `step_ms` limits each step, such as the TCP connect or ApiVersions."""
         return Connection.open(address, replace(self.options, connect_timeout_ms=step_ms))
 
     def _no_cluster_error(self, addresses: str, reasons: Collection[str]) -> NoClusterError:
         remedy = "start one with 'ottla up', or name another with --bootstrap"
         network = self.options.network
         if isinstance(network, SocketNetwork) and network.uses_tls:
+            # CLOSED is the reason text for a connection that the other side has closed.
             if any(CLOSED in reason or "_ALERT_" in reason for reason in reasons):
                 remedy = (
                     "the broker may need a client certificate (--tls-cert, --tls-key), or refuse "
@@ -209,7 +217,7 @@ class Cluster(ClientContext):
     def connection(self, node_id: int, timeout_ms: int | None = None) -> Connection:
         """Return the connection for records to one broker, or raise ConnectionLostError.
 
-        `timeout_ms` shortens the time that the broker has to accept a new connection.
+        `timeout_ms` shortens the time-out for opening a new connection.
         """
         existing = self._connections.get(node_id)
         if existing is not None and not existing.closed:
@@ -233,6 +241,7 @@ class Cluster(ClientContext):
         return self._each([*node_ids], function)
 
     def _each(self, items: Sequence[Item], function: Callable[[Item], Result]) -> list[Result]:
+        """Call `function` with each item in turn. A subclass may run the calls in parallel."""
         return [function(item) for item in items]
 
     def fencing_epoch(self, leader_epoch: int) -> int:
@@ -245,11 +254,13 @@ class Cluster(ClientContext):
         return leader_epoch if self._has_current_epochs else -1
 
     def open(self, address: Address, timeout_ms: int | None = None) -> Connection:
-        """Open a new connection, which the caller has to close. The message of a
-        ConnectionLostError is a whole sentence."""
-        full_ms = self.options.connect_timeout_ms
+        """Open a new connection, which the caller must close.
+
+        A ConnectionLostError from here names the broker as well as the reason.
+        """
+        full_timeout_ms = self.options.connect_timeout_ms
         try:
-            return self._connect(address, min(timeout_ms or full_ms, full_ms))
+            return self._connect(address, min(timeout_ms or full_timeout_ms, full_timeout_ms))
         except ConnectionLostError as error:
             self._witnesses.note_failure(address)
             self.stale = True
@@ -291,12 +302,14 @@ class Cluster(ClientContext):
             self._metadata(
                 topics,
                 create=create,
+                # After an error, unchanged epochs suggest that the control broker is outdated.
                 is_suspect=lambda view: self.stale and self._epochs.equals(view),
             )
         )
 
     def confirm(self, topics: Iterable[str] | None = None, *, required: bool = True) -> None:
-        """Compare the metadata of several brokers, and switch to the broker with the newest.
+        """Compare the metadata of several brokers, and switch to the broker with the newest
+        metadata.
 
         Call this before reading the metadata for a decision that cannot be undone. `topics` limits
         the comparison, and None means all topics.
@@ -317,13 +330,14 @@ class Cluster(ClientContext):
     def confirm_once(self, topics: Iterable[str] | None) -> MetadataResponse:
         """Confirm the metadata without retries. Raises UnconfirmedError if no majority responds."""
         request = _metadata_request(topics)
-        view, absent = self._compare_with_witnesses(
+        view, absent_brokers = self._compare_with_witnesses(
             request, self._request_metadata(request), asks_all=True
         )
-        if absent:
+        # The list of absent brokers is empty if a majority has responded.
+        if absent_brokers:
             raise UnconfirmedError(
                 f"the broker at {self.control().address} may be cut off from its cluster, and too "
-                f"few brokers confirm its metadata; check {', '.join(map(str, absent))}"
+                f"few brokers confirm its metadata; check {', '.join(map(str, absent_brokers))}"
             )
         self._store_topics(self._adopt_brokers_and_epochs(view))
         return view
@@ -336,8 +350,10 @@ class Cluster(ClientContext):
         """
         sample = self._witnesses.sample(self.brokers.values())
         views = self._witnesses.ask(sample, _metadata_request(topics))
-        if newer := [address for address, view in views.items() if self._epochs.is_behind(view)]:
-            self._switch_control_broker(newer[0])
+        if newer_brokers := [
+            address for address, view in views.items() if self._epochs.is_behind(view)
+        ]:
+            self._switch_control_broker(newer_brokers[0])
             self.stale = True
 
     def _metadata(
@@ -355,8 +371,8 @@ class Cluster(ClientContext):
         request = _metadata_request(topics)
         view = self._request_metadata(replace(request, allow_auto_topic_creation=create))
         if self._epochs.is_ahead_of(view) or (self._witnesses.is_due and is_suspect(view)):
-            view, absent = self._compare_with_witnesses(request, view)
-            if self._epochs.rejects(view, self.now_ms(), is_confirmed=not absent):
+            view, absent_brokers = self._compare_with_witnesses(request, view)
+            if self._epochs.rejects(view, self.now_ms(), is_confirmed=not absent_brokers):
                 address = self.control().address
                 raise UnconfirmedError(f"the broker at {address} reports outdated leaders")
         return self._adopt_brokers_and_epochs(view)
@@ -388,15 +404,21 @@ class Cluster(ClientContext):
         `Witnesses.compare` describes the arguments and the result.
         """
         control = self.control().address
-        known = [*self.brokers.values(), *self.bootstrap]
-        best, view, absent = self._witnesses.compare(
-            request, control, control_view, known, asks_all=asks_all, prefers_others=prefers_others
+        known_addresses = [*self.brokers.values(), *self.bootstrap]
+        newest_broker, view, absent_brokers = self._witnesses.compare(
+            request,
+            control,
+            control_view,
+            known_addresses,
+            asks_all=asks_all,
+            prefers_others=prefers_others,
         )
-        if best != control:
-            self._switch_control_broker(best)
-        return view, absent
+        if newest_broker != control:
+            self._switch_control_broker(newest_broker)
+        return view, absent_brokers
 
     def _switch_control_broker(self, witness: Address) -> None:
+        """Make the open connection to a witness the control connection."""
         if self._control is not None:
             self._control.close()
         self._control = self._witnesses.take(witness)
@@ -425,6 +447,7 @@ class Cluster(ClientContext):
         return view
 
     def _store_topics(self, view: MetadataResponse) -> dict[str, ProtocolError]:
+        """Cache the topics of a view, clear `stale`, and return the error of each failed topic."""
         failures: dict[str, ProtocolError] = {}
         for topic in view.topics:
             name = topic.name or ""
@@ -445,14 +468,14 @@ class Cluster(ClientContext):
         If the topic does not exist, wait at most `wait_ms` for its creation. Raises ProtocolError
         if the topic does not exist, or if its name is illegal.
         """
-        known = self.topics.get(name)
-        if known is not None:
-            return known
+        cached = self.topics.get(name)
+        if cached is not None:
+            return cached
         started_ms = self.now_ms()
-        missing: ProtocolError | None = None
+        missing_topic_error: ProtocolError | None = None
 
         def attempt() -> TopicDescription:
-            nonlocal missing
+            nonlocal missing_topic_error
             failure = self.refresh([name], create=create).get(name)
             description = self.topics.get(name)
             if description is not None:
@@ -460,27 +483,27 @@ class Cluster(ClientContext):
             if failure is None:
                 failure = protocol_error(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"topic '{name}'")
             waited_ms = self.now_ms() - started_ms
-            unknown = failure.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            if unknown and wait_ms is not None and waited_ms >= wait_ms:
-                missing = failure
+            is_unknown_topic = failure.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            if is_unknown_topic and wait_ms is not None and waited_ms >= wait_ms:
+                missing_topic_error = failure
                 raise _StopRetrying
             raise failure
 
         try:
             return self.retry(f"looking up topic '{name}'", attempt)
         except _StopRetrying:
-            if missing is None:
+            if missing_topic_error is None:
                 raise
-            raise missing from None
+            raise missing_topic_error from None
 
     def leader(self, topic: str, partition: int) -> PartitionDescription | None:
         """Return the cached description of a partition, including its leader, or None if there is
         none.
         """
-        known = self.topics.get(topic)
-        if known is None or not 0 <= partition < len(known.partitions):
+        description = self.topics.get(topic)
+        if description is None or not 0 <= partition < len(description.partitions):
             return None
-        return known.partitions[partition]
+        return description.partitions[partition]
 
     def retry(
         self, what: str, attempt: Callable[[], Result], timeout_ms: int | None = None
@@ -501,6 +524,7 @@ class Cluster(ClientContext):
             except OttlaError as error:
                 if not self.may_retry(error):
                     raise
+                # `sentence` returns the error's text without its error code.
                 reason = sentence(error)
                 if self.now_ms() + backoff.delay_ms >= deadline_ms:
                     raise DeadlineError(
@@ -523,6 +547,7 @@ class Cluster(ClientContext):
                 return isinstance(error, ConnectionLostError)
 
     def pause(self, milliseconds: int) -> None:
+        """Sleep. The network implements the wait, so that a test can replace it."""
         self.options.network.wait((), milliseconds)
 
     def wait_responses(
@@ -530,9 +555,11 @@ class Cluster(ClientContext):
     ) -> list[Connection]:
         """Wait for responses. Return the connections that have one, or that the broker has
         closed."""
-        early = [connection for connection in connections if connection.has_response]
-        if early:
-            return early
+        with_buffered_response = [
+            connection for connection in connections if connection.has_response
+        ]
+        if with_buffered_response:
+            return with_buffered_response
         ready = self.options.network.wait(
             [connection.transport for connection in connections], timeout_ms
         )
@@ -544,8 +571,10 @@ class _StopRetrying(OttlaError):
 
 
 def _metadata_request(topics: Iterable[str] | None) -> MetadataRequest:
-    wanted = None if topics is None else [MetadataRequestTopic(name=name) for name in topics]
-    return MetadataRequest(wanted, allow_auto_topic_creation=False)
+    request_topics = (
+        None if topics is None else [MetadataRequestTopic(name=name) for name in topics]
+    )
+    return MetadataRequest(request_topics, allow_auto_topic_creation=False)
 
 
 def describe_topic(topic: MetadataResponseTopic) -> TopicDescription:

@@ -67,7 +67,8 @@ _PIPELINED_BYTES_MAX = 64 << 10
 A broker may stop reading requests until the client has read a response. If the requests in flight
 did not fit into the socket buffers, both sides would then block in a write.
 """
-_HEADER_BYTES = 15  # with the frame's length, and without the client id
+# The size of a request header with the frame's length, and without the client id.
+_HEADER_BYTES = 15
 _LENGTH = Struct(">i")
 _INT16 = Struct(">h")
 
@@ -96,7 +97,9 @@ class Connection:
         """When to authenticate again, before the session ends (KIP-368)."""
         self._next_correlation_id = 0
         self._in_flight: deque[Pending] = deque()
+        # The frames that were read and not yet decoded, each with the position of its body.
         self._responses: dict[Pending, tuple[bytearray, int]] = {}
+        # The lowest and highest version that the broker serves, by API key.
         self._broker_versions: dict[int, tuple[int, int]] = {}
         self.features: dict[str, int] = {}
         """The cluster's finalised features and their levels (KIP-584)."""
@@ -110,7 +113,8 @@ class Connection:
     def open(cls, address: Address, options: ClientOptions) -> Connection:
         """Connect, negotiate API versions and authenticate.
 
-        Raises AuthenticationError, or a ConnectionLostError whose message is only the reason.
+        Raises AuthenticationError, or a ConnectionLostError whose text has the reason but not the
+        broker's address.
         """
         timeout_ms = options.connect_timeout_ms
         try:
@@ -135,13 +139,13 @@ class Connection:
         Raises UnsupportedApiError if there is none.
         """
         spec = api_spec(key)
-        served = self._broker_versions.get(key)
-        if served is None:
+        offered = self._broker_versions.get(key)
+        if offered is None:
             raise UnsupportedApiError(f"the broker at {self.address} does not serve {spec.name}")
-        version = min(served[1], spec.max_version, _VERSION_MAX.get(key, spec.max_version))
-        if version < max(served[0], spec.min_version):
+        version = min(offered[1], spec.max_version, _VERSION_MAX.get(key, spec.max_version))
+        if version < max(offered[0], spec.min_version):
             raise UnsupportedApiError(
-                f"the broker at {self.address} serves {spec.name} {served[0]}–{served[1]}; "
+                f"the broker at {self.address} serves {spec.name} {offered[0]}–{offered[1]}; "
                 f"this client speaks {spec.min_version}–{spec.max_version}"
             )
         return version
@@ -192,19 +196,19 @@ class Connection:
         Up to 64 KiB of requests are pipelined.
         """
         responses: list[Response] = []
-        waiting: deque[tuple[Pending, int]] = deque()
-        waiting_bytes = 0
+        in_flight: deque[tuple[Pending, int]] = deque()
+        in_flight_bytes = 0
         for message in messages:
             if version is None:
                 version = self.version_of(key)
             size = _HEADER_BYTES + len(self.options.client_id) + len(message.encode(version))
-            while waiting and waiting_bytes + size > _PIPELINED_BYTES_MAX:
-                oldest, oldest_size = waiting.popleft()
+            while in_flight and in_flight_bytes + size > _PIPELINED_BYTES_MAX:
+                oldest, oldest_size = in_flight.popleft()
                 responses.append(self.receive(oldest, response_type))
-                waiting_bytes -= oldest_size
-            waiting.append((self.send(key, message, version=version), size))
-            waiting_bytes += size
-        return responses + [self.receive(pending, response_type) for pending, _ in waiting]
+                in_flight_bytes -= oldest_size
+            in_flight.append((self.send(key, message, version=version), size))
+            in_flight_bytes += size
+        return responses + [self.receive(pending, response_type) for pending, _ in in_flight]
 
     def send(
         self,
@@ -226,6 +230,7 @@ class Connection:
             self._authenticate()
         pending = Pending(self._next_correlation_id, key, version)
         self._next_correlation_id = (self._next_correlation_id + 1) & 0x7FFFFFFF
+        # The first four bytes are reserved for the length.
         frame = bytearray(4)
         header = RequestHeader(key, version, pending.correlation_id, self.options.client_id)
         header.encode_into(frame, request_header_version(key, version))
@@ -273,6 +278,7 @@ class Connection:
         self.transport.close()
 
     def _receive_body(self, pending: Pending, timeout_ms: int | None) -> tuple[bytearray, int]:
+        """Read the next frame, and return it with the position at which its body begins."""
         timeout_ms = timeout_ms or self.options.request_timeout_ms
         try:
             frame = self.transport.receive(timeout_ms)
@@ -331,8 +337,8 @@ class Connection:
             self.close()
             raise
         if lifetime_ms > 0:
-            used_ms = lifetime_ms * _REAUTHENTICATE_AT_PERCENT // 100
-            self._reauthenticate_at_ms = self.options.clock.now_ms() + used_ms
+            usable_ms = lifetime_ms * _REAUTHENTICATE_AT_PERCENT // 100
+            self._reauthenticate_at_ms = self.options.clock.now_ms() + usable_ms
 
     def _close_with_error(self, error: OSError, timeout_ms: int) -> ClientError:
         """Close the connection after a socket error, and return the error to raise.
@@ -347,6 +353,7 @@ class Connection:
         if is_anonymous and is_first_request and isinstance(error, ConnectionError):
             from ottla.client.connections.authentication import why_closed
 
+            # `why_closed` returns an error if the broker turns out to require a login.
             if (refusal := why_closed(self)) is not None:
                 return refusal
         reason = reason_of(error, timeout_ms)

@@ -19,6 +19,7 @@ from ottla.protocol.messages.find_coordinator_response import FindCoordinatorRes
 Response = TypeVar("Response", bound=Message)
 
 GROUP = 0
+"""The key type of a group in FindCoordinator. TRANSACTION is that of a transactional id."""
 TRANSACTION = 1
 _KEY_TYPE_NAMES = {GROUP: "group", TRANSACTION: "transactional id"}
 
@@ -40,6 +41,7 @@ class GroupCoordinatorLink:
     def __init__(self, cluster: Cluster, group_id: str, kind: int = GROUP) -> None:
         """Create a link. `kind` is GROUP, or TRANSACTION if `group_id` is a transactional id."""
         self.group_id = group_id
+        # The name of the group or transactional id in error messages.
         self.subject = f"{_KEY_TYPE_NAMES[kind]} '{group_id}'"
         self._kind = kind
         self.node_id = -1
@@ -79,6 +81,7 @@ class GroupCoordinatorLink:
         check_code(code, subject or self.subject, message)
 
     def connection(self) -> Connection:
+        """Return the connection, after looking the coordinator up if none is open."""
         if self._connection is None or self._connection.closed:
             response = self._cluster.ask(
                 ApiKey.FIND_COORDINATOR,

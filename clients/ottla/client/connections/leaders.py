@@ -31,6 +31,7 @@ def ask_leaders(
     ProtocolError UNKNOWN_TOPIC_OR_PARTITION if a topic or a partition does not exist.
     """
     for topic in {topic for topic, _ in wanted}:
+        # Load the topic's metadata, and raise at once if the topic does not exist.
         cluster.topic(topic, wait_ms=0)
 
     def attempt() -> ProtocolError | None:
@@ -45,6 +46,7 @@ def ask_leaders(
             subject = partition_subject(topic, index)
             partition = cluster.leader(topic, index)
             if partition is None:
+                # Return the error instead of raising it, since `retry` would treat it as retriable.
                 return protocol_error(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, subject)
             if partition.leader_id is None:
                 cluster.stale = True
@@ -69,4 +71,5 @@ def indexes_by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int
 
 
 def partition_subject(topic: str, index: int) -> str:
+    """Return the name of a partition for error messages."""
     return f"partition {index} of topic '{topic}'"

@@ -107,28 +107,33 @@ def newest(views: Mapping[Address, MetadataResponse]) -> Address:
     epochs than the cluster. The next criteria are fewer outdated leader epochs, and then more views
     that list the broker.
     """
-    listed = {address: {*brokers_of(view).values()} for address, view in views.items()}
-    listings = Counter(address for addresses in listed.values() for address in addresses)
-    highest: dict[tuple[str | None, _Partition], int] = {}
+    # The addresses that each view lists, and then the number of views that list each address.
+    listed_addresses = {address: {*brokers_of(view).values()} for address, view in views.items()}
+    listing_counts = Counter(
+        address for addresses in listed_addresses.values() for address in addresses
+    )
+    highest_epochs: dict[tuple[str | None, _Partition], int] = {}
     for view in views.values():
         for key, leader_epoch in _leader_epochs(view):
-            highest[key] = max(leader_epoch, highest.get(key, 0))
+            highest_epochs[key] = max(leader_epoch, highest_epochs.get(key, 0))
 
     def rank(address: Address) -> tuple[bool, int, int]:
         # If a view does not list the address at which it was fetched, that address may be an alias
         # of any listed broker, as a bootstrap address can be. Use the lowest count among those
         # brokers.
-        names = {address} & listed[address] or listed[address]
-        votes = min((listings[name] for name in names), default=0)
-        outdated = sum(
-            leader_epoch < highest[key] for key, leader_epoch in _leader_epochs(views[address])
+        possible_addresses = {address} & listed_addresses[address] or listed_addresses[address]
+        votes = min((listing_counts[name] for name in possible_addresses), default=0)
+        outdated_count = sum(
+            leader_epoch < highest_epochs[key]
+            for key, leader_epoch in _leader_epochs(views[address])
         )
-        return 2 * votes >= len(views), -outdated, votes
+        return 2 * votes >= len(views), -outdated_count, votes
 
     return max(views, key=rank)
 
 
 def _leader_epochs(view: MetadataResponse) -> Iterator[tuple[tuple[str | None, _Partition], int]]:
+    """Yield (topic name, partition) and the leader epoch, for each partition that has an epoch."""
     for topic in view.topics:
         for partition in topic.partitions:
             if partition.leader_epoch >= 0:

@@ -113,14 +113,15 @@ class Witnesses:
     def sample(self, addresses: Iterable[Address]) -> list[Address]:
         """Choose the brokers to ask in a routine comparison of metadata."""
         now_ms = self._options.clock.now_ms()
-        available = [
+        usable_addresses = [
             address
             for address in addresses
             if address not in self._failed_ms
             or now_ms - self._failed_ms[address] >= _FAILED_BROKER_BACKOFF_MS
         ]
-        first = now_ms // _SAMPLE_ROTATION_MS % max(len(available), 1)
-        return (available[first:] + available[:first])[:SAMPLE_SIZE]
+        # The start of the sample advances by one broker every `_SAMPLE_ROTATION_MS`.
+        first_index = now_ms // _SAMPLE_ROTATION_MS % max(len(usable_addresses), 1)
+        return (usable_addresses[first_index:] + usable_addresses[:first_index])[:SAMPLE_SIZE]
 
     def compare(
         self,
@@ -140,34 +141,35 @@ class Witnesses:
         are equally new, the control broker is chosen, or a witness with `prefers_others`.
 
         Returns the broker with the newest view, that view, and a list of absent brokers. The list
-        is empty if enough brokers responded: a majority with `asks_all`, and otherwise at most
-        SAMPLE_SIZE. If too few responded, it has the brokers that the newest view lists and that
-        supplied no view.
+        is empty if enough brokers responded: a majority with `asks_all`, and otherwise a majority
+        or SAMPLE_SIZE brokers, whichever is fewer. If too few responded, it has the brokers that
+        the newest view lists and that supplied no view.
         """
-        named = [*brokers_of(own).values()]
-        if len(named) < 2:
-            named = [address for address in dict.fromkeys(known) if address not in named]
-        others = [address for address in named if address != control]
+        candidates = [*brokers_of(own).values()]
+        if len(candidates) < 2:
+            candidates = [address for address in dict.fromkeys(known) if address not in candidates]
+        others = [address for address in candidates if address != control]
         witness_views = self.ask(others if asks_all else self.sample(others), request)
         witness_views = {
             address: view
             for address, view in witness_views.items()
             if view.cluster_id == own.cluster_id
         }
+        # The order matters, since `newest` chooses the first of several equal views.
         views = (
             {**witness_views, control: own} if prefers_others else {control: own, **witness_views}
         )
         self._compared_ms = self._options.clock.now_ms()
-        best = newest(views)
-        listed = brokers_of(views[best]).values()
-        absent = [address for address in listed if address not in views]
-        majority = len(listed) // 2 + 1
-        needed = majority if asks_all else min(majority, SAMPLE_SIZE)
-        if len(listed) < 2 or len(listed) - len(absent) >= needed:
-            return best, views[best], []
+        newest_broker = newest(views)
+        listed_brokers = brokers_of(views[newest_broker]).values()
+        absent = [address for address in listed_brokers if address not in views]
+        majority = len(listed_brokers) // 2 + 1
+        needed_responses = majority if asks_all else min(majority, SAMPLE_SIZE)
+        if len(listed_brokers) < 2 or len(listed_brokers) - len(absent) >= needed_responses:
+            return newest_broker, views[newest_broker], []
         if asks_all:  # The absent brokers may only be slow, so wait longer next time
             self.step_ms = min(2 * self.step_ms, self._options.connect_timeout_ms)
-        return best, views[best], absent
+        return newest_broker, views[newest_broker], absent
 
     def ask(
         self, addresses: Sequence[Address], request: MetadataRequest
@@ -189,6 +191,7 @@ class Witnesses:
     def _fetch_metadata(
         self, address: Address, request: MetadataRequest
     ) -> MetadataResponse | None:
+        """Return a witness's view, or None if the request fails or the view lists no brokers."""
         options, existing, step_ms = self._options, self._connections.get(address), self.step_ms
         timeout_ms = min(_RESPONSE_TIMEOUT_FACTOR * step_ms, options.request_timeout_ms)
         started_ms = options.clock.now_ms()

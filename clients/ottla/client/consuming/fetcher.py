@@ -104,6 +104,7 @@ class AbortedTransactions:
 
     def __init__(self, aborted: Iterable[tuple[int, int]]) -> None:
         """Begin with the `aborted` transactions as (producer id, first offset), in any order."""
+        # The aborted transactions whose first offset has not been reached yet.
         self._waiting = deque(sorted(aborted, key=lambda transaction: transaction[1]))
         self._open: set[int] = set()
         """Ids of the producers whose aborted transaction has begun and not ended yet."""
@@ -150,6 +151,7 @@ class _Partition:
         self.start = start
         """Where to begin if there is no position yet: an offset or an `OffsetSpec`."""
         self.position: int | None = start if start >= 0 else None
+        # The buffered records, which are decoded on demand, or None if a fetch is needed.
         self.records: Iterator[ConsumerRecord] | None = None
         self.failing_since_ms: int | None = None
         self.damaged_at: int | None = None
@@ -181,9 +183,9 @@ class Fetcher:
 
     `reset` is where to continue if an offset no longer exists. If it is None, that is an error.
     With READ_COMMITTED the fetcher returns no record at or above the last stable offset, and none
-    of an aborted transaction. `unpack` replaces the decoding of batches. A `frugal` fetcher does
-    not read ahead: it returns all buffered records of one partition before those of the next, and
-    fetches only when no records are buffered.
+    of an aborted transaction. `unpack` replaces the decoding of batches. With `frugal`, the fetcher
+    saves memory and does not read ahead: it returns all buffered records of one partition before
+    those of the next, and fetches only when no records are buffered.
     """
 
     def __init__(
@@ -205,13 +207,14 @@ class Fetcher:
         self._fetch_bytes = fetch_bytes
         self._partition_bytes = partition_bytes
         self._partitions: dict[TopicPartition, _Partition] = {}
+        # At most one request is in flight for each leader. The key is the leader's broker id.
         self._in_flight: dict[int, _InFlight] = {}
         self._retry_at_ms = 0
         self._backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         self._sockets_checked_ms = 0
         self._next_leader_check_ms = cluster.now_ms() + FIRST_CHECK_MS
         self._partitions_with_records: set[TopicPartition] = set()
-        """The partitions that have received records since the last check."""
+        """The partitions that have received records since the last check for idle partitions."""
         self._error: OttlaError | None = None
         """One partition's error, raised later so that no records of other partitions are dropped.
         """
@@ -255,7 +258,8 @@ class Fetcher:
                 )
 
     def poll(self, max_records: int, wait_ms: int) -> list[ConsumerRecord]:
-        """Return up to `max_records` records as soon as there are any, or none after `wait_ms`.
+        """Return up to `max_records` records as soon as there are any, or an empty list after
+        `wait_ms`.
 
         Raises ProtocolError for an error that is not retriable, or for an offset that no longer
         exists while `reset` is None. Raises DeadlineError if a partition could not be read for the
@@ -286,6 +290,7 @@ class Fetcher:
         self._sockets_checked_ms = self._cluster.now_ms()
 
     def _drain_records(self, max_records: int) -> list[ConsumerRecord]:
+        """Return up to `max_records` buffered records, after raising any postponed error."""
         error, self._error = self._error, None
         if error is not None:
             raise error
@@ -317,17 +322,26 @@ class Fetcher:
 
     def _resolve_start_offsets(self) -> None:
         """Turn "earliest" and "latest" into offsets."""
-        wanted = {p.key: p.start for p in self._partitions.values() if p.position is None}
-        if wanted:
-            for key, listed in list_offsets(self._cluster, wanted, self._isolation).items():
+        unresolved_starts = {
+            p.key: p.start for p in self._partitions.values() if p.position is None
+        }
+        if unresolved_starts:
+            for key, listed in list_offsets(
+                self._cluster, unresolved_starts, self._isolation
+            ).items():
                 self._partitions[key].position = listed.offset or 0
 
     def _check_idle_leaders(self) -> None:
+        """Periodically ask other brokers whether the partitions without new records have new
+        leaders.
+        """
         if self._cluster.now_ms() < self._next_leader_check_ms or not self._in_flight:
             return
-        idle = {topic for topic, _ in self._partitions.keys() - self._partitions_with_records}
-        if idle and len(self._cluster.brokers) > 1:
-            self._cluster.check_leaders(idle)
+        idle_topics = {
+            topic for topic, _ in self._partitions.keys() - self._partitions_with_records
+        }
+        if idle_topics and len(self._cluster.brokers) > 1:
+            self._cluster.check_leaders(idle_topics)
         self._next_leader_check_ms, self._partitions_with_records = (
             self._cluster.now_ms() + IDLE_CHECK_MS,
             set(),
@@ -337,30 +351,31 @@ class Fetcher:
         """Send a long poll to every leader that has none in flight."""
         if self._cluster.now_ms() < self._retry_at_ms:
             return
-        wanted = [
+        fetchable = [
             p for p in self._partitions.values() if p.records is None and p.position is not None
         ]
-        if not wanted:
+        if not fetchable:
             return
+        # `stale` means that an error has cast doubt on the cached leaders.
         if self._cluster.stale:
             try:
-                self._cluster.refresh({partition.key[0] for partition in wanted})
+                self._cluster.refresh({partition.key[0] for partition in fetchable})
             except OttlaError as error:
                 if not self._cluster.may_retry(error):
                     raise
-                self._schedule_retry(wanted, error)
+                self._schedule_retry(fetchable, error)
                 return
         by_leader: dict[int, list[_Partition]] = defaultdict(list)
-        for partition in wanted:
-            known = self._cluster.leader(*partition.key)
-            if known is None:
+        for partition in fetchable:
+            description = self._cluster.leader(*partition.key)
+            if description is None:
                 code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
                 self._schedule_retry([partition], protocol_error(code, partition.subject))
-            elif known.leader_id is None:
+            elif description.leader_id is None:
                 code = ErrorCode.LEADER_NOT_AVAILABLE
                 self._schedule_retry([partition], protocol_error(code, partition.subject))
-            elif known.leader_id not in self._in_flight:
-                by_leader[known.leader_id].append(partition)
+            elif description.leader_id not in self._in_flight:
+                by_leader[description.leader_id].append(partition)
         for leader_id, partitions in by_leader.items():
             self._send(leader_id, partitions, max_wait_ms)
 
@@ -368,10 +383,10 @@ class Fetcher:
         offsets, leader_epochs, leaders = {}, {}, {}
         for partition in partitions:
             key = partition.key
-            if partition.position is not None and (known := self._cluster.leader(*key)):
+            if partition.position is not None and (description := self._cluster.leader(*key)):
                 offsets[key] = partition.position
-                leaders[key] = known.leader_id, known.leader_epoch
-                leader_epochs[key] = self._cluster.fencing_epoch(known.leader_epoch)
+                leaders[key] = description.leader_id, description.leader_epoch
+                leader_epochs[key] = self._cluster.fencing_epoch(description.leader_epoch)
         request = fetch_request(
             offsets,
             partition_bytes=self._partition_bytes,
@@ -391,16 +406,19 @@ class Fetcher:
         )
 
     def _receive_responses(self, wait_ms: int) -> None:
+        """Process the responses that arrive within `wait_ms`, and retry the overdue requests."""
         if not self._in_flight:
             retry_ms = self._retry_at_ms - self._cluster.now_ms()
             # A member of a group may be left without partitions: it waits for the next rebalance.
             self._cluster.pause(min(wait_ms, max(1, retry_ms)) if self._partitions else wait_ms)
             return
-        by_connection = {flight.connection: leader for leader, flight in self._in_flight.items()}
+        leader_by_connection = {
+            flight.connection: leader for leader, flight in self._in_flight.items()
+        }
         for connection in self._cluster.wait_responses(
-            list(by_connection), min(wait_ms, _WAIT_MS_MAX)
+            list(leader_by_connection), min(wait_ms, _WAIT_MS_MAX)
         ):
-            flight = self._in_flight.pop(by_connection[connection])
+            flight = self._in_flight.pop(leader_by_connection[connection])
             try:
                 response = connection.receive(flight.pending, FetchResponse)
             except ConnectionLostError as error:
@@ -439,6 +457,7 @@ class Fetcher:
                 continue
             partition.failing_since_ms = None
             self._backoff.reset()
+            # The test for `RecordsSource` only narrows the type: decoded records are bytes.
             if isinstance(data.records, RecordsSource) or not data.records:
                 continue
             # Without read_committed the response lists no aborted transactions, and every
@@ -473,9 +492,12 @@ class Fetcher:
         except OttlaError as error:
             confirmation_error = error
         for partition in partitions:
-            key, known = partition.key, cluster.leader(*partition.key)
+            key, description = partition.key, cluster.leader(*partition.key)
             try:
-                if known is None or (known.leader_id, known.leader_epoch) != flight.leaders[key]:
+                if (
+                    description is None
+                    or (description.leader_id, description.leader_epoch) != flight.leaders[key]
+                ):
                     raise protocol_error(ErrorCode.NOT_LEADER_OR_FOLLOWER, partition.subject)
                 # Too few brokers confirmed the leader. If the offset is below the log start offset,
                 # its records are deleted and a newer leader would not have them either, so the
@@ -495,6 +517,7 @@ class Fetcher:
         return list_offsets(self._cluster, {key: spec})[key].offset or 0
 
     def _reset_position(self, partition: _Partition) -> None:
+        """Restart a partition at `reset`. Raises OFFSET_OUT_OF_RANGE if `reset` is None."""
         if self._reset is None:
             # The response does not say at which offsets the partition begins and ends.
             start = self._list_offset(partition.key, OffsetSpec.EARLIEST)
@@ -528,6 +551,11 @@ class Fetcher:
     def _decode(
         self, partition: _Partition, data: memoryview, aborted: AbortedTransactions
     ) -> Iterator[ConsumerRecord]:
+        """Yield the records of a response from the partition's position on.
+
+        Control batches and aborted transactions are skipped. After a first checksum error the
+        generator ends early, so that the batch is fetched again.
+        """
         topic, index = partition.key
         header = None
         for at, header in whole_batches(data):
@@ -540,8 +568,8 @@ class Fetcher:
                     "are damaged: their checksum does not match"
                 )
             is_aborted = aborted.covers(header, partial(first_key, data, at, header))
-            wanted = not header.is_control and not is_aborted
-            if wanted and header.last_offset >= (partition.position or 0):
+            has_readable_records = not header.is_control and not is_aborted
+            if has_readable_records and header.last_offset >= (partition.position or 0):
                 for record in self._unpack(data, at, header, partition.position or 0):
                     # Brokers send whole batches, even if the requested offset is inside one.
                     if record.offset >= (partition.position or 0):

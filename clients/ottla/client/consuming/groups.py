@@ -43,8 +43,8 @@ def encode_subscription(topics: Iterable[str]) -> bytes:
 def decode_subscription(data: bytes) -> list[str]:
     """Return the topics of a subscription of any version. Raises DecodeError."""
     version = _read_version(data)
-    known = min(version, ConsumerProtocolSubscription.MAX_VERSION)
-    return ConsumerProtocolSubscription.decode(data, known, _VERSION.size).topics
+    readable_version = min(version, ConsumerProtocolSubscription.MAX_VERSION)
+    return ConsumerProtocolSubscription.decode(data, readable_version, _VERSION.size).topics
 
 
 def encode_assignment(partitions: Iterable[TopicPartition]) -> bytes:
@@ -61,8 +61,8 @@ def decode_assignment(data: bytes) -> list[TopicPartition]:
     """
     if not data:
         return []
-    known = min(_read_version(data), ConsumerProtocolAssignment.MAX_VERSION)
-    assignment = ConsumerProtocolAssignment.decode(data, known, _VERSION.size)
+    readable_version = min(_read_version(data), ConsumerProtocolAssignment.MAX_VERSION)
+    assignment = ConsumerProtocolAssignment.decode(data, readable_version, _VERSION.size)
     return [
         (topic.topic, index)
         for topic in assignment.assigned_partitions
@@ -85,7 +85,7 @@ def assign_ranges(
     """Assign consecutive partitions of a topic to each subscriber, like Kafka's RangeAssignor.
 
     `subscriptions` maps member ids to topics. If the partitions do not divide evenly, the first
-    members, by id, get one more. Topics without a count do not exist, and are left out.
+    members, by id, get one more. A topic that is missing from `partition_counts` is left out.
     """
     assignment: dict[str, list[TopicPartition]] = {member: [] for member in subscriptions}
     for topic in sorted({topic for topics in subscriptions.values() for topic in topics}):
@@ -105,7 +105,8 @@ def read_committed_offsets(
     *,
     require_stable: bool = False,
 ) -> dict[TopicPartition, int]:
-    """Request a group's committed offsets, without retries. None requests all partitions.
+    """Request a group's committed offsets, without retries. If `partitions` is None, all partitions
+    are requested.
 
     Partitions without a committed offset are left out. A ProtocolError has the coordinator's code.
     With `require_stable` (KIP-447) this can be UNSTABLE_OFFSET_COMMIT: an open transaction may

@@ -89,6 +89,8 @@ class Membership:
         self.member_id = ""
         self.generation = -1
         self._cluster = cluster
+        # The connection to the group's coordinator. Its `check` raises the error for a code, and
+        # its `forget` closes the connection.
         self._link = GroupCoordinatorLink(cluster, group_id)
         self._topics = tuple(topics)
         self._session_timeout_ms = session_timeout_ms
@@ -200,7 +202,9 @@ class Membership:
         self._link.forget()
 
     def _join_and_sync(self) -> list[TopicPartition] | None:
-        """Try to join once. Return None if the next attempt should follow at once."""
+        """Try to join once, and return the assigned partitions. Returns None if the next attempt
+        should follow at once.
+        """
         join = self._link.ask(
             ApiKey.JOIN_GROUP,
             JoinGroupRequest(
@@ -221,7 +225,7 @@ class Membership:
             return None
         self._link.check(join.error_code)
         self.member_id, self.generation = join.member_id, join.generation_id
-        leads = join.leader == join.member_id and not join.skip_assignment
+        must_assign = join.leader == join.member_id and not join.skip_assignment
         sync = self._link.ask(
             ApiKey.SYNC_GROUP,
             SyncGroupRequest(
@@ -230,7 +234,7 @@ class Membership:
                 member_id=self.member_id,
                 protocol_type=PROTOCOL_TYPE,
                 protocol_name=join.protocol_name,
-                assignments=self._assign_partitions(join) if leads else [],
+                assignments=self._assign_partitions(join) if must_assign else [],
             ),
             SyncGroupResponse,
             self._rebalance_timeout_ms + _RESPONSE_MARGIN_MS,
@@ -247,14 +251,14 @@ class Membership:
         }
         topics = {topic for subscribed in subscriptions.values() for topic in subscribed}
         self._cluster.refresh(topics)
-        counts = {
-            name: len(known.partitions)
-            for name, known in self._cluster.topics.items()
+        partition_counts = {
+            name: len(description.partitions)
+            for name, description in self._cluster.topics.items()
             if name in topics
         }
         return [
             SyncGroupRequestAssignment(member, encode_assignment(partitions))
-            for member, partitions in assign_ranges(subscriptions, counts).items()
+            for member, partitions in assign_ranges(subscriptions, partition_counts).items()
         ]
 
     def _handle_rebalance_error(self, code: int) -> bool:

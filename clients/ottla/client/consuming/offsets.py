@@ -67,5 +67,6 @@ def list_offsets(
                     leader_epoch=partition.leader_epoch,
                 )
 
+    # This calls `ask` for each leader, with retries, until `offsets` has every partition.
     ask_leaders(cluster, "looking up offsets", wanted, offsets, ask)
     return {key: offsets[key] for key in wanted}

@@ -51,22 +51,25 @@ def expiry_at(admin: Admin, timestamp_ms: int) -> Expiry:
             if "delete" in split_list(values["cleanup.policy"])
             and 0 <= int(values["retention.ms"]) < timestamp_ms
         }
-        ageing = [
+        expiring_partitions = [
             (t.name, partition)
             for t in topics
             if t.name in cutoffs_ms
             for partition in t.partitions
         ]
-        led_cutoffs_ms = {
-            (name, p.index): cutoffs_ms[name] for name, p in ageing if p.leader_id is not None
+        cutoffs_with_leader_ms = {
+            (name, p.index): cutoffs_ms[name]
+            for name, p in expiring_partitions
+            if p.leader_id is not None
         }
-        expiry.records = _count_records_before(admin, led_cutoffs_ms)
+        expiry.records = _count_records_before(admin, cutoffs_with_leader_ms)
         expiry.deleted_topics = [
             topic.name
             for topic in admin.list_deleted_topics()
             if topic.until_timestamp_ms <= timestamp_ms
         ]
-        expiry.is_complete = len(led_cutoffs_ms) == len(ageing) and not any(
+        # A broker may also host topics whose settings this user cannot read.
+        expiry.is_complete = len(cutoffs_with_leader_ms) == len(expiring_partitions) and not any(
             hosts_other_topics(admin, broker.broker_id, settings)
             for broker in admin.describe_cluster().brokers
         )
@@ -74,10 +77,11 @@ def expiry_at(admin: Admin, timestamp_ms: int) -> Expiry:
 
 
 def _count_records_before(admin: Admin, cutoffs_ms: dict[tuple[str, int], int]) -> dict[str, int]:
+    """Return the number of offsets of each topic that precede their partition's cutoff time."""
     starts = admin.list_offsets(dict.fromkeys(cutoffs_ms, OffsetSpec.EARLIEST))
     ends = admin.list_offsets(dict.fromkeys(cutoffs_ms, OffsetSpec.LATEST))
     counts: Counter[str] = Counter()
-    for key, kept in admin.list_offsets(cutoffs_ms).items():
-        end = ends[key].offset if kept.offset is None else kept.offset
+    for key, first_retained in admin.list_offsets(cutoffs_ms).items():
+        end = ends[key].offset if first_retained.offset is None else first_retained.offset
         counts[key[0]] += (end or 0) - (starts[key].offset or 0)
     return {name: count for name, count in counts.most_common() if count > 0}

@@ -41,14 +41,22 @@ def logs_of(admin: Admin, partitions: Iterable[TopicPartition]) -> Logs:
     from ottla.client.inspection.log_ends import read_backlogs
     from ottla.client.model import OffsetSpec
 
-    wanted = list(partitions)
-    starts = admin.list_offsets(dict.fromkeys(wanted, OffsetSpec.EARLIEST))
-    ends = admin.list_offsets(dict.fromkeys(wanted, OffsetSpec.LATEST))
-    first = {p: listed.offset or 0 for p, listed in starts.items()}
-    end = {p: listed.offset or 0 for p, listed in ends.items()}
-    tails = {p: range(max(first[p], end[p] - EXACT_OFFSETS), end[p]) for p in wanted}
+    partition_list = list(partitions)
+    starts = admin.list_offsets(dict.fromkeys(partition_list, OffsetSpec.EARLIEST))
+    ends = admin.list_offsets(dict.fromkeys(partition_list, OffsetSpec.LATEST))
+    start_offsets = {p: listed.offset or 0 for p, listed in starts.items()}
+    end_offsets = {p: listed.offset or 0 for p, listed in ends.items()}
+    # Fetch the last EXACT_OFFSETS offsets of each log, to find those that do not count as lag.
+    tails = {
+        p: range(max(start_offsets[p], end_offsets[p] - EXACT_OFFSETS), end_offsets[p])
+        for p in partition_list
+    }
     backlogs = read_backlogs(admin.cluster, tails)
-    return Logs(first, end, {p: backlog.skipped.before(end[p]) for p, backlog in backlogs.items()})
+    return Logs(
+        start_offsets,
+        end_offsets,
+        {p: backlog.skipped.before(end_offsets[p]) for p, backlog in backlogs.items()},
+    )
 
 
 def existing(admin: Admin, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
@@ -67,6 +75,9 @@ class ResetTarget:
     earliest: bool = False
     timestamp_ms: int | None = None
     shift_by: int | None = None
+    """A signed number that is added to each committed offset, or to the log's start if there is
+    none.
+    """
     offset: int | None = None
 
 
@@ -87,6 +98,7 @@ def plan_reset(
     elif to.shift_by is not None:
         targets = {p: committed.get(p, start) + to.shift_by for p, start in logs.starts.items()}
     elif to.offset is not None:
+        # This rejects a number that is beyond the logs and looks like a timestamp.
         check_offset(to.offset, max(logs.ends.values(), default=0))
         targets = dict.fromkeys(logs.ends, to.offset)
     return {p: min(max(offset, logs.starts[p]), logs.ends[p]) for p, offset in targets.items()}

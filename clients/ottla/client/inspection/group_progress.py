@@ -89,20 +89,21 @@ def positions_of(admin: Admin, group: GroupDescription) -> Positions:
     for member in group.members:
         for key in member.partitions:
             members.setdefault(key, []).append(member.member_id)
-    known: dict[TopicPartition, tuple[int | None, int | None]] = dict.fromkeys(
+    # The offset and the lag of each partition, as far as the coordinator reports them.
+    offset_and_lag: dict[TopicPartition, tuple[int | None, int | None]] = dict.fromkeys(
         members, (None, None)
     )
     if group.type == "share":
-        known |= {
+        offset_and_lag |= {
             k: (o.start_offset, o.lag) for k, o in admin.share_offsets(group.group_id).items()
         }
     else:
-        known |= {
+        offset_and_lag |= {
             k: (offset, None) for k, offset in admin.committed_offsets(group.group_id).items()
         }
     rows = [
         Progress(*key, offset, tuple(members.get(key, ())), lag)
-        for key, (offset, lag) in sorted(known.items())
+        for key, (offset, lag) in sorted(offset_and_lag.items())
     ]
     return Positions(group, rows)
 
@@ -118,6 +119,7 @@ def positions_of_all(
     for listing in groups:
         try:
             if listing.state == "Empty":
+                # An empty group has no members to describe, so no request is needed.
                 kind = listing.type.lower() or "classic"
                 group = GroupDescription(
                     listing.group_id, listing.state, listing.protocol_type, "", -1, (), kind
@@ -175,10 +177,13 @@ def _measure_lags(
 ) -> list[list[Progress]]:
     # Call `may_read` before looking up the leaders. In the web console, `may_read` checks
     # permissions, and that check may discard the cached leaders.
-    readable = set(filter(may_read, {row.topic for positions in groups for row in positions.rows}))
+    readable_topics = set(
+        filter(may_read, {row.topic for positions in groups for row in positions.rows})
+    )
     logs, leaderless = bounds_of(
         admin.cluster, {row.key for positions in groups for row in positions.rows}
     )
+    # For each partition, the longest range of unread offsets whose batches must be fetched.
     unread: dict[TopicPartition, range] = {}
     for positions in groups:
         for row in positions.rows:
@@ -186,11 +191,16 @@ def _measure_lags(
             if log is None or (positions.is_share and not (finds_oldest and row.lag)):
                 continue
             offsets = range(max(row.offset or 0, log.start), log.stop)
+            # A short range is fetched so that its transaction markers do not count as lag.
             is_needed = finds_oldest or len(offsets) <= EXACT_OFFSETS
-            if is_needed and len(offsets) > len(unread.get(row.key, ())) and row.topic in readable:
+            if (
+                is_needed
+                and len(offsets) > len(unread.get(row.key, ()))
+                and row.topic in readable_topics
+            ):
                 unread[row.key] = offsets
     backlogs = read_backlogs(admin.cluster, unread)
-    measured = []
+    rows_by_group = []
     for positions in groups:
         rows = []
         for row in positions.rows:
@@ -208,24 +218,29 @@ def _measure_lags(
                 # offset for it: a task is listed for all its input topics, and some of them may
                 # have fewer partitions.
                 rows.append(row)
-        measured.append(rows)
-    return measured
+        rows_by_group.append(rows)
+    return rows_by_group
 
 
 def _add_lag_and_cause(
     positions: Positions, row: Progress, log: range, backlog: Backlog | None, *, finds_oldest: bool
 ) -> Progress:
+    """Return the row with its lag and cause.
+
+    `log` is the log's range of offsets. `backlog` has the unread batches that were fetched, or is
+    None if none were.
+    """
     lag = row.lag
     if not positions.is_share:
         skipped = 0 if backlog is None else backlog.skipped.before(log.stop)
         lag = lag_of(row.offset or 0, log.start, log.stop, skipped)
     oldest = backlog.oldest() if backlog and lag and finds_oldest else None
     offset, timestamp_ms = oldest or (None, None)
-    stable = None if backlog is None else backlog.last_stable_offset
+    last_stable_offset = None if backlog is None else backlog.last_stable_offset
     cause: Cause | None = None
     if lag and not row.members:
         cause = "no consumer"
-    elif offset is not None and stable is not None and stable <= offset:
+    elif offset is not None and last_stable_offset is not None and last_stable_offset <= offset:
         cause = "open transaction"
     elif lag and row.offset is None:
         cause = "no commit"

@@ -76,6 +76,7 @@ def bounds_of(
         if pause_ms:
             cluster.pause(pause_ms)
         cluster.retry("looking up leaders", partial(cluster.refresh, {t for t, _ in missing}))
+        # Drop the partitions that do not exist.
         missing -= {key for key in missing if cluster.leader(*key) is None}
         by_leader = {
             k: v
@@ -94,15 +95,16 @@ def _group_by_leader(
 ) -> dict[int, list[TopicPartition]]:
     by_leader = defaultdict(list)
     for key in partitions:
-        known = cluster.leader(*key)
-        if known is not None and known.leader_id is not None:
-            by_leader[known.leader_id].append(key)
+        description = cluster.leader(*key)
+        if description is not None and description.leader_id is not None:
+            by_leader[description.leader_id].append(key)
     return by_leader
 
 
 def _list_offsets(
     cluster: Cluster, leader_id: int, partitions: list[TopicPartition], spec: OffsetSpec
 ) -> dict[TopicPartition, int]:
+    """Ask one leader for offsets, without retries. Partitions with an error are left out."""
     topics = [
         ListOffsetsTopic(name, [ListOffsetsPartition(index, -1, spec) for index in indexes])
         for name, indexes in indexes_by_topic(partitions).items()
@@ -131,6 +133,7 @@ class Backlog:
     next_offset: int
     """The offset at which the next fetch begins."""
     skipped: SkippedOffsets = field(default_factory=SkippedOffsets)
+    """The offsets that do not count as lag, such as those of transaction markers."""
     last_stable_offset: int | None = None
     batches: list[tuple[BatchHeader, memoryview]] = field(default_factory=list)
     has_failed: bool = False
@@ -152,13 +155,13 @@ class Backlog:
                 continue
             try:
                 records = iter_records(batch, 0, header)
-                position = next(
+                offset_and_time = next(
                     ((r.offset, r.timestamp) for r in records if r.offset >= first), None
                 )
             except OttlaError:  # the batch is damaged, or its codec is not installed
-                position = max(header.base_offset, first), header.max_timestamp
-            if position is not None and position[0] < self.offsets.stop:
-                return position[0], position[1] if position[1] >= 0 else None
+                offset_and_time = max(header.base_offset, first), header.max_timestamp
+            if offset_and_time is not None and offset_and_time[0] < self.offsets.stop:
+                return offset_and_time[0], offset_and_time[1] if offset_and_time[1] >= 0 else None
         return None
 
     def add(self, data: PartitionData) -> int:
@@ -182,6 +185,7 @@ class Backlog:
 
 
 def _is_abort(header: BatchHeader, batch: memoryview) -> bool:
+    """Return whether the batch is the marker that aborts a transaction."""
     return header.is_control and any(
         control_record_type(record.key) is ControlRecordType.ABORT
         for record in iter_records(batch, 0, header)
@@ -197,18 +201,18 @@ def read_backlogs(
         for key, offsets in sorted(unread.items(), key=lambda item: len(item[1]))
     }
     deadline_ms = cluster.now_ms() + READING_MS_MAX
-    size = rounds = 0
+    fetched_bytes = rounds = 0
     while unread_by_leader := _group_by_leader(
         cluster, (key for key, backlog in backlogs.items() if not backlog.is_read)
     ):
-        before = size
+        bytes_before_round = fetched_bytes
         for leader_id, keys in unread_by_leader.items():
-            if size >= READING_BYTES_MAX or cluster.now_ms() >= deadline_ms:
+            if fetched_bytes >= READING_BYTES_MAX or cluster.now_ms() >= deadline_ms:
                 return backlogs
             limit = _PARTITION_BYTES[min(rounds, len(_PARTITION_BYTES) - 1)]
-            size += _fetch(cluster, leader_id, {key: backlogs[key] for key in keys}, limit)
+            fetched_bytes += _fetch(cluster, leader_id, {key: backlogs[key] for key in keys}, limit)
         rounds += 1
-        if size == before:
+        if fetched_bytes == bytes_before_round:
             break
     return backlogs
 
@@ -216,6 +220,10 @@ def read_backlogs(
 def _fetch(
     cluster: Cluster, leader_id: int, backlogs: Mapping[TopicPartition, Backlog], limit: int
 ) -> int:
+    """Fetch from one leader into the backlogs, and return the number of bytes received.
+
+    `limit` is the most bytes per partition.
+    """
     offsets = {key: backlog.next_offset for key, backlog in backlogs.items()}
     request = fetch_request(offsets, partition_bytes=limit, max_bytes=_FETCH_BYTES, max_wait_ms=500)
     with contextlib.suppress(ConnectionLostError):

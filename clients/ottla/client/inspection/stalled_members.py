@@ -93,35 +93,37 @@ def stalled_members(
 def _find_stalled_members(
     cluster: Cluster, group: GroupDescription, lagging: set[TopicPartition]
 ) -> list[StalledMember]:
+    """Check once which members of a group neither fetch nor commit their `lagging` partitions."""
     if group.state != "Stable" or group.type in ("share", "streams") or group.protocol == "stream":
         return []
     members = [member for member in group.members if not lagging.isdisjoint(member.partitions)]
-    at_coordinator = _fetch_activity_report(cluster, group.coordinator_id, group, members)
-    if at_coordinator is None:
+    coordinator_report = _fetch_activity_report(cluster, group.coordinator_id, group, members)
+    if coordinator_report is None:
         return []
     committed = {
         (client_partition.topic, client_partition.partition)
-        for client_partition, idle_times in at_coordinator.items()
+        for client_partition, idle_times in coordinator_report.items()
         if idle_times.commit_ms is not None and idle_times.commit_ms < SILENT_MS
     }
     uncommitted = lagging - committed
     members = [member for member in members if not uncommitted.isdisjoint(member.partitions)]
-    reports = [at_coordinator]
+    reports = [coordinator_report]
     for broker_id in cluster.brokers.keys() - {group.coordinator_id}:  # followers serve fetches too
         if (report := _fetch_activity_report(cluster, broker_id, group, members)) is None:
             return []
         reports.append(report)
     results = []
     for member in members:
-        silent_ms = {
+        unfetched_ms = {
             key: min(report[_activity_key(member, key)].unfetched_ms for report in reports)
             for key in member.partitions
         }
-        unfetched = {key for key, ms in silent_ms.items() if ms >= SILENT_MS}
-        has_full_buffer = unfetched == silent_ms.keys() and not committed.isdisjoint(unfetched)
+        unfetched = {key for key, ms in unfetched_ms.items() if ms >= SILENT_MS}
+        # A member that fetches nothing but commits something is working through its buffer.
+        has_full_buffer = unfetched == unfetched_ms.keys() and not committed.isdisjoint(unfetched)
         stalled = tuple(sorted(unfetched & uncommitted))
         if stalled and not has_full_buffer:
-            shortest_ms = min(silent_ms[key] for key in stalled)
+            shortest_ms = min(unfetched_ms[key] for key in stalled)
             results.append(StalledMember(group, member, stalled, shortest_ms))
     return results
 
@@ -142,6 +144,7 @@ def _fetch_activity_report(
             client_partition.entry_name
             for client_partition in client_partitions[at : at + _NAMES_PER_REQUEST]
         ]
+        # Ottla's brokers report these times as if they were settings of the group.
         resource = DescribeConfigsResource(ResourceKind.GROUP, group.group_id, names)
         try:
             response = cluster.connection(broker_id).request(
@@ -156,6 +159,7 @@ def _fetch_activity_report(
 
 
 def _activity_key(member: GroupMember, key: TopicPartition) -> ClientPartition:
+    """Return the key under which brokers track a member's fetches and commits of a partition."""
     return ClientPartition(member.client_id, _host(member), *key)
 
 

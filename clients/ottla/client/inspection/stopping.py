@@ -41,21 +41,33 @@ def find_obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
     if node_id not in nodes:
         listed = ", ".join(map(str, sorted(nodes)))
         raise OttlaError(f"the cluster has no node {node_id}; its nodes are {listed}")
-    live = {broker.broker_id for broker in brokers if not broker.fenced}
-    machine = machine_of_node(node_id, {broker.broker_id: broker.host for broker in brokers})
+    live_broker_ids = {broker.broker_id for broker in brokers if not broker.fenced}
+    # The ids of this node and of the brokers that stop with it.
+    machine_node_ids = machine_of_node(
+        node_id, {broker.broker_id: broker.host for broker in brokers}
+    )
     topics = admin.list_topics(internal=True)
-    hosted = [topic for topic in topics if any(machine & {*p.replicas} for p in topic.partitions)]
-    settings = topic_settings(admin, [topic.name for topic in hosted], [MIN_ISR])
-    readable = [topic for topic in hosted if topic.name in settings]
-    partitions = [*partition_states(with_moves(readable, admin.list_reassignments()), settings)]
+    hosted_topics = [
+        topic for topic in topics if any(machine_node_ids & {*p.replicas} for p in topic.partitions)
+    ]
+    settings = topic_settings(admin, [topic.name for topic in hosted_topics], [MIN_ISR])
+    readable_topics = [topic for topic in hosted_topics if topic.name in settings]
+    partitions = [
+        *partition_states(with_moves(readable_topics, admin.list_reassignments()), settings)
+    ]
     obstacles = []
-    for member in sorted(machine):
+    for colocated_id in sorted(machine_node_ids):
         obstacles += obstacles_to_stop(
-            member, partitions=partitions, live_brokers=live, voters=voters, machine=machine
+            colocated_id,
+            partitions=partitions,
+            live_brokers=live_broker_ids,
+            voters=voters,
+            machine=machine_node_ids,
         )
-        if member in live and (
-            len(settings) < len(hosted)
-            or hosts_other_topics(admin, member, {topic.name for topic in topics})
+        # The check is incomplete if the user cannot see a hosted topic or its settings.
+        if colocated_id in live_broker_ids and (
+            len(settings) < len(hosted_topics)
+            or hosts_other_topics(admin, colocated_id, {topic.name for topic in topics})
         ):
             obstacles.append(_HIDDEN_TOPICS_OBSTACLE)
     return [*dict.fromkeys(obstacles)]

@@ -107,16 +107,16 @@ def partition_states(
 ) -> Iterator[PartitionState]:
     """Yield each partition's state, from the results of `with_moves` and `topic_settings`."""
     for topic in topics:
-        minimum = int(settings.get(topic.name, {}).get(MIN_ISR) or 1)
+        min_isr = int(settings.get(topic.name, {}).get(MIN_ISR) or 1)
         for partition in topic.partitions:
-            where = (
+            placement = (
                 topic.name,
                 partition.index,
                 partition.leader_id,
                 partition.replicas,
                 partition.isr,
             )
-            yield PartitionState(*where, minimum, partition.adding_replicas)
+            yield PartitionState(*placement, min_isr, partition.adding_replicas)
 
 
 def eligible_replicas(
@@ -140,14 +140,16 @@ def eligible_replicas(
                 replicas = [*(row.eligible_leader_replicas or ()), *(row.last_known_elr or ())]
                 if row.leader_id < 0:
                     eligible[topic.name or "", row.partition_index] = frozenset(replicas)
-        if (following := response.next_cursor) is None:
+        if (next_cursor := response.next_cursor) is None:
             break
-        cursor = Cursor(following.topic_name, following.partition_index)
+        cursor = Cursor(next_cursor.topic_name, next_cursor.partition_index)
     return eligible
 
 
 def why_unseen(error: OttlaError) -> Reason:
-    """Return why a request failed: for lack of rights, an old version, or no response."""
+    """Return why a health report lacks the result of a request: for lack of rights, an old version,
+    or no response.
+    """
     code = error.code if isinstance(error, ProtocolError) else None
     if code is not None and code.name.endswith("_AUTHORIZATION_FAILED"):
         return Reason.RIGHTS

@@ -74,10 +74,12 @@ class Batch:
     )
 
     def __init__(self, key: TopicPartition, created_ms: int) -> None:
+        # The topic and the partition, not the key of a record.
         self.key = key
         self.builder = BatchBuilder()
         self.on_delivery: list[OnDelivery | None] = []
         self.created_ms = created_ms
+        # A closed batch accepts no more records.
         self.closed = False
         self.in_flight = False
         self.data: bytearray | None = None
@@ -167,10 +169,11 @@ class Accumulator:
         on_delivery: OnDelivery | None,
         now_ms: int,
     ) -> bool:
-        """Add a record. Return True if this closed a batch."""
+        """Add a record to the partition `key`. Return True if this closed a batch."""
         queue = self._queues.setdefault(key, deque())
         size = RECORD_OVERHEAD_MAX + len(record_key or b"") + len(value or b"")
         for name, header in headers:
+            # An upper bound: two varints of up to 5 bytes, and up to 4 bytes for each character.
             size += 10 + 4 * len(name) + len(header or b"")
         closed = False
         if queue and not queue[-1].closed and queue[-1].size + size > self._batch_bytes:
@@ -180,10 +183,10 @@ class Accumulator:
             self.bytes += batch.size
             queue.append(batch)
         batch = queue[-1]
-        before = batch.size
+        size_before = batch.size
         batch.builder.append(record_key, value, headers, timestamp_ms)
         batch.on_delivery.append(on_delivery)
-        self.bytes += batch.size - before
+        self.bytes += batch.size - size_before
         if batch.size >= self._batch_bytes:
             batch.closed = closed = True
         return closed
@@ -290,6 +293,7 @@ class Partitioner:
     def __init__(self, source: random.Random, for_key: KeyPartitioner = partition_for_key) -> None:
         self._source = source
         self._for_key = for_key
+        # For each topic, the partition that receives the records without a key.
         self._current: dict[str, int] = {}
 
     def choose(self, topic: TopicDescription, key: bytes | None) -> int:
@@ -310,7 +314,10 @@ class Partitioner:
             self._current[topic.name] = self._pick(topic, partition)
 
     def _pick(self, topic: TopicDescription, current: int | None) -> int:
-        led = [partition.index for partition in topic.partitions if partition.leader_id is not None]
-        candidates = led or [partition.index for partition in topic.partitions]
+        """Return a random partition, preferably one that has a leader and is not `current`."""
+        with_leader = [
+            partition.index for partition in topic.partitions if partition.leader_id is not None
+        ]
+        candidates = with_leader or [partition.index for partition in topic.partitions]
         others = [index for index in candidates if index != current]
         return self._source.choice(others or candidates)

@@ -48,6 +48,7 @@ PRODUCE_VERSION_CLASSIC = 11
 
 _TRANSACTION_VERSION_FEATURE = "transaction.version"
 _IMPLICIT_ADD_LEVEL = 2
+"""From this transaction.version on, Produce adds its partitions to the transaction."""
 _END_TXN_VERSION_CLASSIC = 4
 _TXN_OFFSET_COMMIT_VERSION_CLASSIC = 4
 _PARTITION_LEVEL_ERRORS = frozenset(
@@ -75,6 +76,7 @@ class TransactionRequests:
         self._cluster = cluster
         self._transactional_id = transactional_id
         self._timeout_ms = timeout_ms
+        # Despite the class's name, this is the connection to the transaction coordinator.
         self._link = GroupCoordinatorLink(cluster, transactional_id, TRANSACTION)
         self.subject = self._link.subject
 
@@ -162,9 +164,9 @@ class TransactionRequests:
         """
         topics: dict[str, list[TxnOffsetCommitRequestPartition]] = defaultdict(list)
         for (topic, index), offset in sorted(offsets.items()):
-            text = (metadata or {}).get((topic, index), "")
+            offset_metadata = (metadata or {}).get((topic, index), "")
             topics[topic].append(
-                TxnOffsetCommitRequestPartition(index, offset, committed_metadata=text)
+                TxnOffsetCommitRequestPartition(index, offset, committed_metadata=offset_metadata)
             )
         request = TxnOffsetCommitRequest(
             transactional_id=self._transactional_id,
@@ -210,6 +212,7 @@ class TransactionRequests:
                 ApiKey.END_TXN, request, EndTxnResponse, version_max=version_max
             )
             self._link.check(response.error_code)
+            # Before version 5, the response has no identity, and the epoch stays the same.
             if response.producer_id < 0:
                 return identity
             return ProducerIdentity(response.producer_id, response.producer_epoch)

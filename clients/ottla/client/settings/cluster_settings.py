@@ -106,13 +106,13 @@ def merged(*layers: ClusterSettings) -> ClusterSettings:
     """
     result: dict[str, Any] = {}
     for layer in layers:
-        hidden: set[str] = set()
+        ignored_keys: set[str] = set()
         if result.keys() & {"user", "token_file"}:
-            hidden |= _CREDENTIAL_KEYS
+            ignored_keys |= _CREDENTIAL_KEYS
         if "tls_cert" in result:
-            hidden.add("tls_key")
-        visible = {key: value for key, value in layer.items() if key not in hidden}
-        result = {**visible, **result}
+            ignored_keys.add("tls_key")
+        usable_settings = {key: value for key, value in layer.items() if key not in ignored_keys}
+        result = {**usable_settings, **result}
     return cast(ClusterSettings, result)
 
 
@@ -171,6 +171,7 @@ def read_secret(path: str, warn: Callable[[str], None]) -> str:
 
 
 def _tls_context(settings: ClusterSettings) -> ssl.SSLContext | None:
+    """Return the TLS context that the settings describe, or None if they do not ask for TLS."""
     authority, certificate = settings.get("tls_ca"), settings.get("tls_cert")
     if not (settings.get("tls") or authority or certificate):
         return None

@@ -41,7 +41,7 @@ def discover(addresses: Sequence[str], security: Security | None) -> Discovered 
     Otherwise returns any cluster that responds. Returns None if no cluster responds, or if an
     unknown program listens at the first address.
     """
-    unrelated = None
+    unrelated_cluster = None
     for address in filter(accepts_connections, addresses):
         seconds = (
             _FIRST_ADDRESS_TIMEOUT_SECONDS
@@ -55,8 +55,12 @@ def discover(addresses: Sequence[str], security: Security | None) -> Discovered 
         bootstrap = ",".join([address, *(advertised[other] for other in others)])
         if addresses[0] in (address, *others):
             return Discovered(bootstrap, owns_first=True)
-        unrelated = unrelated or Discovered(bootstrap, owns_first=False)
-    return None if unrelated is None or accepts_connections(addresses[0]) else unrelated
+        unrelated_cluster = unrelated_cluster or Discovered(bootstrap, owns_first=False)
+    return (
+        None
+        if unrelated_cluster is None or accepts_connections(addresses[0])
+        else unrelated_cluster
+    )
 
 
 def accepts_connections(address: str) -> bool:

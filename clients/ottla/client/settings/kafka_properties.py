@@ -35,11 +35,12 @@ _CONFIG_PROVIDER_PATTERN: Final = re.compile(r"\$\{\w+:.*\}")
 def read_client_properties(path: str) -> tuple[str, SourceSecurity]:
     """Return a file's bootstrap address and security. The address and the password may be empty."""
     text = read_text_file(path, fallback="latin-1")
-    literal = parse_properties(text.replace("\\", "\\\\"))
+    # Parse the text twice. Doubling the backslashes yields the values without escapes.
+    unescaped_properties = parse_properties(text.replace("\\", "\\\\"))
     properties = parse_properties(text)
     properties |= {
         name: value
-        for name, value in literal.items()
+        for name, value in unescaped_properties.items()
         if _UNESCAPED_SETTINGS_PATTERN.fullmatch(name)
     }
     bootstrap = properties.get("bootstrap.servers") or properties.get("metadata.broker.list", "")
@@ -68,6 +69,7 @@ def _protocol(properties: Mapping[str, str], has_address: bool) -> str:
 
 
 def _with_sasl(security: SourceSecurity, properties: Mapping[str, str]) -> SourceSecurity:
+    """Return `security` with the mechanism, the user and the password from the properties."""
     mechanism = (properties.get("sasl.mechanism") or properties.get("sasl.mechanisms", "")).upper()
     if mechanism not in _MECHANISMS:
         raise ConfigError(
@@ -99,6 +101,9 @@ def tls_of(given: Mapping[str, str], folder: Path) -> SourceSecurity:
     """
 
     def read_first(part: str, password: str, key_password: str | None, *names: str) -> str:
+        """Return the PEM of the "key" or "certificate" `part` from the first of `names` that is
+        set.
+        """
         for name in filter(given.get, names):
             if name.endswith(".location"):
                 path = os.path.expanduser(given[name])
@@ -112,6 +117,7 @@ def tls_of(given: Mapping[str, str], folder: Path) -> SourceSecurity:
         return ""
 
     password = given.get("ssl.keystore.password", "")
+    # Each tuple has the store's password, the key's password and the setting with the path.
     key_store = (password, given.get("ssl.key.password") or password, "ssl.keystore.location")
     trust_store = (given.get("ssl.truststore.password", ""), None, "ssl.truststore.location")
     authorities = ("ssl.truststore.certificates", "ssl.ca.location", "ssl.ca.pem")

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 FILE_BYTES_MAX: Final = 1024 * 1024
 _JKS_MAGIC: Final = b"\xfe\xed\xfe\xed\x00\x00\x00\x02"
 _JKS_SALT: Final = b"Mighty Aphrodite"
+"""The fixed text that Java includes in the checksum of a JKS file."""
 _JCEKS_MAGIC: Final = b"\xce\xce\xce\xce"
 _PKCS12_KEY_BAG_OID: Final = bytes.fromhex("060b2a864886f70d010c0a0102")
 """The identifier before each encrypted key of PKCS #12 (RFC 7292, section 4.2.2)."""
@@ -93,6 +94,7 @@ def read_store(path: str, password: str = "", key_password: str | None = None) -
 
 
 def parse_store(data: bytes, name: str, password: str, key_password: str | None) -> Store:
+    """Parse the bytes of a store as `read_store` does. `name` identifies it in errors."""
     if data.startswith(_JCEKS_MAGIC):
         raise ConfigError(
             f"{name} is JCEKS; convert it with 'keytool -importkeystore -deststoretype PKCS12'"
@@ -100,6 +102,7 @@ def parse_store(data: bytes, name: str, password: str, key_password: str | None)
     try:
         if data.startswith(_JKS_MAGIC):
             return _from_jks(data, password, key_password)
+        # PKCS #12 begins with an ASN.1 sequence.
         if data.startswith((b"\x30\x80", b"\x30\x82", b"\x30\x83")):
             return _from_pkcs12(data, password or key_password or "", key_password is not None)
         return _from_pem(decode_text(data, name), key_password)
@@ -126,16 +129,17 @@ def _from_pem(text: str, key_password: str | None) -> Store:
     """
     certificates, key = "", ""
     for block in _PEM_BLOCK_PATTERN.finditer(text):
+        # A "Proc-Type" header marks an encrypted key in OpenSSL's traditional format.
         label, has_headers = block[1], "Proc-Type:" in block[2]
-        whole = block[0] if has_headers else _to_pem(label, base64.b64decode(block[2]))
+        pem_block = block[0] if has_headers else _to_pem(label, base64.b64decode(block[2]))
         if label == "CERTIFICATE":
-            certificates += whole
+            certificates += pem_block
         elif label.endswith("PRIVATE KEY") and key_password is not None:
-            key = whole
+            key = pem_block
             if has_headers or label.startswith("ENCRYPTED"):
                 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-                key = _key_to_pem(load_pem_private_key(whole.encode(), key_password.encode()))
+                key = _key_to_pem(load_pem_private_key(pem_block.encode(), key_password.encode()))
     return Store(certificates, key)
 
 
@@ -149,18 +153,18 @@ def _from_pkcs12(data: bytes, password: str, wants_key: bool) -> Store:
     store = pkcs12.load_pkcs12(data, password.encode() or None)
     others = store.additional_certs
     if store.cert is None:
-        chosen = [entry.certificate for entry in others]
+        certificates = [entry.certificate for entry in others]
     elif wants_key:
-        chosen = _build_chain(store.cert.certificate, [entry.certificate for entry in others])
+        certificates = _build_chain(store.cert.certificate, [entry.certificate for entry in others])
     else:
-        named = [
+        aliased_entries = [
             entry
             for entry in others
             if entry.friendly_name and not _SUBJECT_NAME_PATTERN.match(entry.friendly_name)
         ]
-        chosen = [entry.certificate for entry in (store.cert, *named)]
+        certificates = [entry.certificate for entry in (store.cert, *aliased_entries)]
     return Store(
-        "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in chosen),
+        "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in certificates),
         _key_to_pem(store.key) if store.key and wants_key else "",
         has_other_keys=data.count(_PKCS12_KEY_BAG_OID) > 1,
     )
@@ -207,19 +211,20 @@ def _from_jks(data: bytes, password: str, key_password: str | None) -> Store:
         read_bytes(read_int(2))  # "X.509"
         return _to_pem("CERTIFICATE", read_bytes(read_int(4)))
 
-    trusted, keys = "", []
+    trusted_certificates, keys = "", []
     for _ in range(read_int(4)):
         has_key = read_int(4) == 1
+        # Skip the alias and the time.
         read_bytes(read_int(2) + 8)
         encrypted = read_bytes(read_int(4)) if has_key else b""
         chain = [read_certificate() for _ in range(read_int(4) if has_key else 1)]
         if has_key:
             keys.append(("".join(chain), encrypted))
-        trusted += chain[0]
-    signed = password.encode("utf-16-be") + _JKS_SALT + data[: len(_JKS_MAGIC) + stream.tell()]
-    fits_password = not password or hashlib.sha1(signed).digest() == read_bytes(_DIGEST_BYTES)
+        trusted_certificates += chain[0]
+    checksummed = password.encode("utf-16-be") + _JKS_SALT + data[: len(_JKS_MAGIC) + stream.tell()]
+    fits_password = not password or hashlib.sha1(checksummed).digest() == read_bytes(_DIGEST_BYTES)
     if key_password is None or not keys:
-        return Store(trusted, fits_password=fits_password)
+        return Store(trusted_certificates, fits_password=fits_password)
     certificates, encrypted = keys[0]
     key = _to_pem("PRIVATE KEY", _decrypt_jks_key(encrypted, key_password))
     return Store(certificates, key, has_other_keys=len(keys) > 1, fits_password=fits_password)
@@ -234,17 +239,23 @@ def _decrypt_jks_key(der: bytes, password: str) -> bytes:
     """
 
     def content(element: bytes) -> bytes:
+        """Return an ASN.1 element without its tag and length."""
         length_byte = element[1]  # above 0x80, it counts the further bytes of the length
         further_bytes = length_byte - 0x80 if length_byte > 0x80 else 0
         return element[2 + further_bytes :]
 
     fields = content(der)
-    sealed, secret = content(fields[2 + fields[1] :]), password.encode("utf-16-be")
-    digest, body, mask = sealed[:_DIGEST_BYTES], sealed[_DIGEST_BYTES:-_DIGEST_BYTES], b""
+    # Skip the algorithm identifier, whose second byte is its length.
+    octet_string, password_bytes = content(fields[2 + fields[1] :]), password.encode("utf-16-be")
+    digest, body, mask = (
+        octet_string[:_DIGEST_BYTES],
+        octet_string[_DIGEST_BYTES:-_DIGEST_BYTES],
+        b"",
+    )
     while len(mask) < len(body):
-        digest = hashlib.sha1(secret + digest).digest()
+        digest = hashlib.sha1(password_bytes + digest).digest()
         mask += digest
     key = bytes(byte ^ mask_byte for byte, mask_byte in zip(body, mask, strict=False))
-    if hashlib.sha1(secret + key).digest() != sealed[-_DIGEST_BYTES:]:
+    if hashlib.sha1(password_bytes + key).digest() != octet_string[-_DIGEST_BYTES:]:
         raise ValueError("wrong password")
     return key

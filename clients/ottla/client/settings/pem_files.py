@@ -41,8 +41,10 @@ def pair_fault(
         try:
             with open(path, "rb") as file:
                 contents.append(file.read(_FILE_BYTES_MAX))
-        except OSError as unread:
-            return f"{name}: cannot read {path}: {unread.strerror}; correct the path or its rights"
+        except OSError as read_error:
+            return (
+                f"{name}: cannot read {path}: {read_error.strerror}; correct the path or its rights"
+            )
         if f"{label}-----".encode() not in contents[-1]:
             return f"{name}: {path} {_describe_wrong_format(contents[-1], label, tool)}"
     reason = getattr(error, "reason", None)
@@ -68,6 +70,7 @@ def pair_fault(
 
 
 def _describe_wrong_format(data: bytes, label: str, tool: str) -> str:
+    """Describe a file that lacks the PEM block `label`. `tool` is the openssl command for it."""
     if PKCS12.match(data):
         return "is PKCS #12, not PEM; convert it with 'openssl pkcs12 -nodes -in FILE'"
     if data.startswith(_JKS_MAGIC):
@@ -80,6 +83,7 @@ def _describe_wrong_format(data: bytes, label: str, tool: str) -> str:
 
 
 def _matches_key(certificate: bytes, key: str, password: str) -> bool:
+    """Return whether a PEM certificate belongs to the key in the file `key`."""
     import tempfile
 
     with contextlib.suppress(OSError), tempfile.TemporaryDirectory() as folder:

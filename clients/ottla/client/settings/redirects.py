@@ -49,13 +49,13 @@ class Redirect:
 
     def applied_to(self, config: Mapping[str, Any]) -> dict[str, Any]:
         """Return an app's settings of librdkafka, with the address and the identity replaced."""
-        kept = {
+        other_settings = {
             name: value
             for name, value in config.items()
             if not name.startswith(_CLUSTER_ACCESS_PREFIXES)
         }
         # Always set a protocol. Without one, the app would use the user from environment variables.
-        return {**kept, "security.protocol": "PLAINTEXT", **self.access}
+        return {**other_settings, "security.protocol": "PLAINTEXT", **self.access}
 
 
 class Follower(Protocol):
@@ -75,6 +75,7 @@ _followers: Final[weakref.WeakValueDictionary[int, Follower]] = weakref.WeakValu
 
 
 def current() -> Redirect | None:
+    """Return the redirect that applies, or None if no test has redirected this process."""
     return next(reversed(_active_redirects), None)
 
 
@@ -107,6 +108,10 @@ def remove(redirect: Redirect) -> None:
 
 
 def _update_redirects(edit: Callable[[], object]) -> None:
+    """Call `edit` to change the list.
+
+    If another redirect then applies, set its variables and notify the apps.
+    """
     with _lock:
         before = current()
         edit()

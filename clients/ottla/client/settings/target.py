@@ -113,6 +113,7 @@ def default_bootstrap(security: Security | None, *, only_shows: bool = False) ->
                 f"client; if it is your broker, --bootstrap {address} shows why"
             )
         return first
+    # The discovered cluster has a broker at the first default address.
     if discovered.owns_first:
         return discovered.bootstrap
     warn_once(
@@ -159,7 +160,12 @@ def choose(
     local: ClusterSettings,
     named: Callable[[str], ClusterSettings],
 ) -> tuple[ClusterSettings, bool]:
-    """Return the settings in effect, and whether they are those of the local cluster."""
+    """Return the settings in effect, and whether they are those of the local cluster.
+
+    `options` come from the command line, `variables` from the environment, and `local` from the
+    folder's cluster. `named` looks up a named cluster. In `merged`, the first argument takes
+    precedence.
+    """
     from ottla.client.settings.cluster_settings import merged
 
     name = options.get("cluster")
@@ -218,7 +224,9 @@ def _addresses_if_stopped(folder: Path) -> list[str]:
     try:
         state = json.loads((folder / STATE_FILE).read_text(encoding="utf-8"))
         inode = folder.stat().st_ino
+        # The start time distinguishes a recorded process from a later one with the same id.
         is_alive = any(process_started(pid) == started for _, pid, started in state["processes"])
+        # A copied folder has another inode, and the recorded processes belong to the original.
         if is_alive and state.get("folder", inode) == inode:
             return []
         return [*state["bootstrap"].split(",")]
@@ -263,8 +271,8 @@ def named_cluster(name: str) -> ClusterSettings:
         raise ConfigError(f"there is no cluster '{name}', since there is no file {path}")
     clusters = read_clusters_file(path)
     if name not in clusters:
-        known = ", ".join(sorted(clusters)) or "no cluster"
-        raise ConfigError(f"there is no cluster '{name}' in {path}, which has {known}")
+        known_names = ", ".join(sorted(clusters)) or "no cluster"
+        raise ConfigError(f"there is no cluster '{name}' in {path}, which has {known_names}")
     if "bootstrap" not in clusters[name]:
         raise ConfigError(f"{path} [{name}] has no bootstrap address")
     return clusters[name]

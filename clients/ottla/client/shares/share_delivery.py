@@ -72,9 +72,13 @@ class Delivery:
         Return the records whose acknowledgement the leader has not confirmed.
         """
         unsent, self._unsent = self._unsent, defaultdict(list)
-        decided, self._acknowledged = self._acknowledged, []
-        failed = self._send(unsent)
-        return [record for record in decided if (record.topic, record.partition) in failed]
+        acknowledged, self._acknowledged = self._acknowledged, []
+        unconfirmed_partitions = self._send(unsent)
+        return [
+            record
+            for record in acknowledged
+            if (record.topic, record.partition) in unconfirmed_partitions
+        ]
 
     def renew(self) -> bool:
         """Renew the locks of the unacknowledged records.
@@ -87,20 +91,20 @@ class Delivery:
         return not self._send(renewals)
 
     def _send(
-        self, reports: Mapping[TopicPartition, Sequence[Acknowledgement]]
+        self, by_partition: Mapping[TopicPartition, Sequence[Acknowledgement]]
     ) -> set[TopicPartition]:
         """Send acknowledgements. Return the partitions that the leader has not confirmed."""
-        failed = set(reports)
-        if not reports:
-            return failed
+        unconfirmed = set(by_partition)
+        if not by_partition:
+            return unconfirmed
         try:
             results = self._session.acknowledge(
-                {self._ids[p]: acknowledgements for p, acknowledgements in reports.items()}
+                {self._ids[p]: acknowledgements for p, acknowledgements in by_partition.items()}
             )
         except OttlaError as error:
             self._report_or_raise(error)
-            return failed
-        for partition in reports:
+            return unconfirmed
+        for partition in by_partition:
             result = results.get(self._ids[partition])
             if result is not None and result.error_code:
                 subject = partition_subject(*partition)
@@ -108,10 +112,14 @@ class Delivery:
                     protocol_error(result.error_code, subject, result.error_message)
                 )
             elif result is not None:
-                failed.remove(partition)
-        return failed
+                unconfirmed.remove(partition)
+        return unconfirmed
 
     def _report_or_raise(self, error: OttlaError) -> None:
+        """Raise a permanent error.
+
+        Pass any other to `on_retry`, and mark the metadata as outdated.
+        """
         if isinstance(error, ProtocolError):
             if error.code in _PERMANENT_ERRORS:
                 raise error
@@ -124,6 +132,7 @@ class Delivery:
 
 
 def not_delivered(record: ShareRecord) -> ClientError:
+    """Return the error for acknowledging a record that does not await an acknowledgement."""
     return ClientError(
         f"offset {record.offset} of {partition_subject(record.topic, record.partition)} is already "
         "acknowledged, or the last poll() did not return it"

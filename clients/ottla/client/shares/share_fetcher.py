@@ -34,6 +34,7 @@ class ShareFetcher:
         self._membership = membership
         self._sessions: dict[int, ShareSession] = {}
         self._last_leader_id = -1
+        # Whether the last round returned no records.
         self._is_idle = False
         self._error: OttlaError | None = None
         """The last retriable error of the current round."""
@@ -51,13 +52,17 @@ class ShareFetcher:
         for leader_id in self._sessions.keys() - leaders.keys():
             self._sessions.pop(leader_id).close()
         round_ms = min(wait_ms, ROUND_MS_MAX)
-        each_ms = -(-round_ms // len(leaders)) if self._is_idle and leaders else 0
+        # Divide the round's wait among the leaders, rounding up.
+        wait_per_leader_ms = -(-round_ms // len(leaders)) if self._is_idle and leaders else 0
+        # Begin after the leader that was asked last, so that the leaders take turns.
         for leader_id in sorted(
             leaders, key=lambda node_id: (node_id <= self._last_leader_id, node_id)
         ):
             self._last_leader_id = leader_id
             try:
-                delivery = self._fetch(leader_id, leaders[leader_id], max_records, each_ms)
+                delivery = self._fetch(
+                    leader_id, leaders[leader_id], max_records, wait_per_leader_ms
+                )
             except OttlaError as error:
                 self._record_error(error)
                 continue
@@ -86,15 +91,15 @@ class ShareFetcher:
         leaders: dict[int, dict[PartitionId, TopicPartition]] = {}
         for topic_id, index in self._membership.assignment:
             name = names.get(topic_id)
-            known = None if name is None else self._cluster.leader(name, index)
-            if name is None or known is None:
+            description = None if name is None else self._cluster.leader(name, index)
+            if name is None or description is None:
                 code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
                 self._record_error(protocol_error(code, "an assigned partition"))
-            elif known.leader_id is None:
+            elif description.leader_id is None:
                 code = ErrorCode.LEADER_NOT_AVAILABLE
                 self._record_error(protocol_error(code, partition_subject(name, index)))
             else:
-                leaders.setdefault(known.leader_id, {})[topic_id, index] = (name, index)
+                leaders.setdefault(description.leader_id, {})[topic_id, index] = (name, index)
         return leaders
 
     def _fetch(
@@ -104,6 +109,7 @@ class ShareFetcher:
         max_records: int,
         wait_ms: int,
     ) -> Delivery:
+        """Acquire up to `max_records` records from one leader. The delivery may be empty."""
         if leader_id not in self._sessions:
             self._sessions[leader_id] = ShareSession(
                 self._cluster, leader_id, self._group_id, self._membership.member_id
@@ -120,8 +126,10 @@ class ShareFetcher:
             elif data.acquired_records:
                 if isinstance(data.records, RecordsSource) or not data.records:
                     raise DecodeError(f"a response acquires records of {subject}, but has none")
-                found = acquired_records(partition, memoryview(data.records), data.acquired_records)
-                delivery.add(partition, partition_id, *found)
+                records_and_gaps = acquired_records(
+                    partition, memoryview(data.records), data.acquired_records
+                )
+                delivery.add(partition, partition_id, *records_and_gaps)
         # A broker that serves only version 1 of ShareFetch acquires whole batches, which can exceed
         # `max_records`. Release the extra records.
         if surplus := [*delivery.unacknowledged.values()][max_records:]:
@@ -131,6 +139,7 @@ class ShareFetcher:
         return delivery
 
     def _record_error(self, error: OttlaError) -> None:
+        """Remember and report a retriable error, and raise any other error."""
         if not self._cluster.may_retry(error):
             raise error
         self._cluster.stale = True

@@ -43,7 +43,7 @@ class AcknowledgeType(IntEnum):
 
 
 class Acknowledgement(NamedTuple):
-    """One report for a range of offsets. Both ends are inclusive."""
+    """The acknowledgement of a range of offsets. Both ends are inclusive."""
 
     first_offset: int
     last_offset: int
@@ -59,15 +59,15 @@ def acquired_records(
     """
     records: list[ShareRecord] = []
     gaps: list[Acknowledgement] = []
-    rest = _records_in(partition, data)
-    record = next(rest, None)
+    remaining_records = _records_in(partition, data)
+    record = next(remaining_records, None)
     for span in sorted(acquired, key=lambda span: span.first_offset):
-        expected = span.first_offset
+        next_offset = span.first_offset
         while record is not None and record.offset <= span.last_offset:
-            if record.offset > expected:
-                gaps.append(Acknowledgement(expected, record.offset - 1, AcknowledgeType.GAP))
-            if record.offset >= expected:
-                expected = record.offset + 1
+            if record.offset > next_offset:
+                gaps.append(Acknowledgement(next_offset, record.offset - 1, AcknowledgeType.GAP))
+            if record.offset >= next_offset:
+                next_offset = record.offset + 1
                 records.append(
                     ShareRecord(
                         *partition,
@@ -79,9 +79,9 @@ def acquired_records(
                         span.delivery_count,
                     )
                 )
-            record = next(rest, None)
-        if expected <= span.last_offset:
-            gaps.append(Acknowledgement(expected, span.last_offset, AcknowledgeType.GAP))
+            record = next(remaining_records, None)
+        if next_offset <= span.last_offset:
+            gaps.append(Acknowledgement(next_offset, span.last_offset, AcknowledgeType.GAP))
     return records, gaps
 
 

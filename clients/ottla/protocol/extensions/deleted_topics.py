@@ -57,6 +57,7 @@ def is_deleted_name(name: str) -> bool:
 
 
 def deleted_name(name: str, topic_id: Uuid) -> str:
+    """Return the name under which requests refer to a deleted topic."""
     return f"{name}/{uuid_text(topic_id)}"
 
 

@@ -63,5 +63,5 @@ def entry_name(topic: str, index: int) -> str:
 
 def partition_named(name: str) -> tuple[str, int] | None:
     """Return the topic and the index in a name from `entry_name`, or None for any other name."""
-    found = _NAME.fullmatch(name)
-    return None if found is None else (found[1], int(found[2]))
+    name_match = _NAME.fullmatch(name)
+    return None if name_match is None else (name_match[1], int(name_match[2]))

@@ -3,6 +3,9 @@
 A message version is *flexible* if it has compact lengths and tagged fields (KIP-482), and otherwise
 *classic*. These are the two *modes*, and each structure gets one reader and one writer for each
 mode. A *struct code* is a format character of Python's `struct` module.
+
+A parameter named `line` with the type `Field` is one field of a schema, which is one line of its
+table.
 """
 
 from __future__ import annotations
@@ -68,6 +71,9 @@ class Code:
         return self._constant("_pack_", codes, "pack")
 
     def _constant(self, prefix: str, codes: Sequence[str], method: str) -> str:
+        """Define a module constant for a method of a `struct.Struct`, and return the constant's
+        name.
+        """
         name = prefix + "".join(_NAME_LETTERS.get(code, code) for code in codes)
         self.constants[name] = f'struct.Struct(">{"".join(codes)}").{method}'
         return name
@@ -79,6 +85,7 @@ class Run:
 
     versions: Versions
     present: tuple[Field, ...]
+    """The fixed-size fields that these versions carry. `absent` has the others."""
     absent: tuple[Field, ...]
     follows: bool
     """Whether these versions also carry the variable-size field that follows the fixed-size fields.
@@ -88,19 +95,19 @@ class Run:
 def runs_of(fields: Sequence[Field], behind: Field | None, versions: Versions) -> list[Run]:
     """Split `versions` into ranges (*runs*) that carry the same subset of the fixed-size `fields`.
 
-    `behind` is the field that follows them. A new run also begins where that field appears or
-    disappears.
+    `behind` is the variable-size field that follows them, or None. A new run also begins where that
+    field appears or disappears.
     """
     runs: list[Run] = []
     for version in range(versions.low, versions.high + 1):
-        present = tuple(line for line in fields if version in line.versions)
-        absent = tuple(line for line in fields if version not in line.versions)
-        follows = behind is not None and version in behind.versions
-        if runs and (runs[-1].present, runs[-1].follows) == (present, follows):
+        present = tuple(field for field in fields if version in field.versions)
+        absent = tuple(field for field in fields if version not in field.versions)
+        carries_next_field = behind is not None and version in behind.versions
+        if runs and (runs[-1].present, runs[-1].follows) == (present, carries_next_field):
             low = runs.pop().versions.low
         else:
             low = version
-        runs.append(Run(Versions(low, version), present, absent, follows))
+        runs.append(Run(Versions(low, version), present, absent, carries_next_field))
     return runs
 
 
@@ -112,12 +119,12 @@ def branch_heads(runs: Sequence[Run]) -> list[tuple[str | None, Run]]:
     if len(runs) == 1:
         return [(None, runs[0])]
     heads: list[tuple[str | None, Run]] = []
-    for place, run in enumerate(reversed(runs)):
-        if place == len(runs) - 1:
+    for index, run in enumerate(reversed(runs)):
+        if index == len(runs) - 1:
             heads.append(("else:", run))
         else:
-            word = "elif" if place else "if"
-            heads.append((f"{word} version >= {run.versions.low}:", run))
+            keyword_text = "elif" if index else "if"
+            heads.append((f"{keyword_text} version >= {run.versions.low}:", run))
     return heads
 
 
@@ -145,6 +152,7 @@ def local_name(line: Field) -> str:
 def mode_versions(message: MessageSchema, structure: Structure, flexible: bool) -> Versions:
     """Return the versions of `structure` that are flexible, or those that are not."""
     if message.flexible_from is None:
+        # `Versions(1, 0)` is the empty range.
         return Versions(1, 0) if flexible else structure.versions
     if flexible:
         return structure.versions & Versions(message.flexible_from, message.versions.high)
@@ -160,6 +168,7 @@ def function_name(verb: str, structure: Structure | str, flexible: bool) -> str:
 def length_code(line: Field, flexible: bool) -> str:
     """Return the struct code of the prefix of a variable-size field, or "" if it has no prefix."""
     if line.structure and not line.array:
+        # A single structure has no length, but a nullable one has a byte that marks null.
         return "b" if line.nullable else ""
     if flexible and line.flexible:
         return "B"
@@ -176,16 +185,17 @@ def size_min(message: MessageSchema, structure: Structure, flexible: bool) -> in
 
 
 def _size_min(message: MessageSchema, structure: Structure, flexible: bool, version: int) -> int:
+    # A flexible structure ends with the number of its tagged fields.
     size = 1 if flexible else 0
-    for line in structure.fields:
-        if version not in line.versions or line.tag is not None:
+    for field in structure.fields:
+        if version not in field.versions or field.tag is not None:
             continue
-        if line.fixed:
-            size += FIXED_SIZES[line.type]
-        elif code := length_code(line, flexible):
+        if field.fixed:
+            size += FIXED_SIZES[field.type]
+        elif code := length_code(field, flexible):
             size += {"b": 1, "B": 1, "h": 2, "i": 4}[code]
         else:
-            size += _size_min(message, message.structures[line.type], flexible, version)
+            size += _size_min(message, message.structures[field.type], flexible, version)
     return size
 
 
@@ -199,13 +209,13 @@ def python_type(line: Field, response: bool) -> str:
     return f"{base} | None" if optional else base
 
 
-def _element_type(line: Field, response: bool) -> str:
-    if line.structure:
-        return line.type
-    if line.type == "records":
+def _element_type(field: Field, response: bool) -> str:
+    if field.structure:
+        return field.type
+    if field.type == "records":
         return "Buffer | RecordsSource" if response else "Buffer"
     return {"string": "str", "bytes": "bytes", "uuid": "bytes", "bool": "bool"}.get(
-        line.type, "float" if line.type == "float64" else "int"
+        field.type, "float" if field.type == "float64" else "int"
     )
 
 

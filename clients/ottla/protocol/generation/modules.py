@@ -59,14 +59,17 @@ def _definition_order(message: MessageSchema, structures: Iterable[Structure]) -
     Names may repeat.
     """
     for structure in structures:
-        created = (
+        default_structures = (
             field.type for field in structure.fields if default_literal(field).endswith("()")
         )
-        yield from _definition_order(message, (message.structures[name] for name in created))
+        yield from _definition_order(
+            message, (message.structures[name] for name in default_structures)
+        )
         yield structure.name
 
 
 def _module_header(message: MessageSchema, code: Code) -> list[str]:
+    """Return the lines before the classes: the docstring, the needed imports and the constants."""
     body = "\n".join(code.lines)
     flexible = (
         "none is flexible"
@@ -88,14 +91,14 @@ def _module_header(message: MessageSchema, code: Code) -> list[str]:
         lines.append("import struct")
     if "Sequence[" in body:
         lines.append("from collections.abc import Sequence")
-    fields = ", field" if "field(" in body else ""
-    lines += [f"from dataclasses import dataclass{fields}", "from typing import ClassVar", ""]
+    field_import = ", field" if "field(" in body else ""
+    lines += [f"from dataclasses import dataclass{field_import}", "from typing import ClassVar", ""]
     if "NIL_UUID" in body:
         lines.append("from ottla.core.identifiers import NIL_UUID")
     lines.append("from ottla.protocol.message import Buffer, Message, Pacer")
-    parts = [name for name in ("Part", "RecordsSource") if _uses_name(body, name)]
-    if parts:
-        lines.append(f"from ottla.protocol.parts import {', '.join(parts)}")
+    part_imports = [name for name in ("Part", "RecordsSource") if _uses_name(body, name)]
+    if part_imports:
+        lines.append(f"from ottla.protocol.parts import {', '.join(part_imports)}")
     lines.append("from ottla.protocol.wire import (")
     lines += [f"    {name}," for name in _WIRE_NAMES if _uses_name(body, name)]
     lines += [")", ""]
@@ -104,6 +107,7 @@ def _module_header(message: MessageSchema, code: Code) -> list[str]:
 
 
 def _uses_name(body: str, name: str) -> bool:
+    """Return whether the source `body` contains `name` as a whole word."""
     return any(
         before + name + after in body
         for before in (" ", "(", "[", "{")
@@ -118,15 +122,15 @@ def _format_versions(versions: Versions) -> str:
 
 
 def _emit_class(code: Code, message: MessageSchema, structure: Structure) -> None:
-    root = structure is message.root
+    is_root = structure is message.root
     code.add("@dataclass(slots=True)")
-    with code.block(f"class {structure.name}{'(Message)' if root else ''}:"):
+    with code.block(f"class {structure.name}{'(Message)' if is_root else ''}:"):
         for field in structure.arguments:
-            kind = python_type(field, message.kind == "response")
-            code.add(f"{field.attribute}: {kind} = {_field_default(default_literal(field))}")
-        if not structure.fields and not root:
+            annotation = python_type(field, message.kind == "response")
+            code.add(f"{field.attribute}: {annotation} = {_field_default(default_literal(field))}")
+        if not structure.fields and not is_root:
             code.add("pass")
-        if root:
+        if is_root:
             if structure.fields:
                 code.add()
             _emit_methods(code, message)
@@ -147,8 +151,9 @@ def _emit_methods(code: Code, message: MessageSchema) -> None:
     code.add(f"MIN_VERSION: ClassVar[int] = {message.versions.low}")
     code.add(f"MAX_VERSION: ClassVar[int] = {message.versions.high}")
     code.add(f"FLEXIBLE_VERSION: ClassVar[int | None] = {message.flexible_from}")
-    parts = carries_parts(message, message.root)
-    if parts:
+    # Whether the message can refer to stored records that are sent without a copy.
+    has_parts = carries_parts(message, message.root)
+    if has_parts:
         code.add("CARRIES_SOURCES: ClassVar[bool] = True")
     code.add()
     code.add("@classmethod")
@@ -174,8 +179,8 @@ def _emit_methods(code: Code, message: MessageSchema) -> None:
         code.add("return message, end")
     code.add()
     with code.block("def _write(self, out: bytearray, version: int, pacer: Pacer | None) -> None:"):
-        _emit_dispatch(code, message, ", None" if parts else "")
-    if parts:
+        _emit_dispatch(code, message, ", None" if has_parts else "")
+    if has_parts:
         code.add()
         with code.block(
             "def encode_parts(self, version: int, pacer: Pacer | None = None) -> list[Part]:"
@@ -189,6 +194,7 @@ def _emit_methods(code: Code, message: MessageSchema) -> None:
 
 
 def _emit_dispatch(code: Code, message: MessageSchema, parts: str) -> None:
+    """Emit the call of the writer for each version. `parts` is the source of an extra argument."""
     for word, test, flexible in _version_branches(message):
         writer = function_name("write", message.root, flexible)
         with code.block(f"{word} {test}:"):
@@ -266,13 +272,20 @@ def entity_table_module(messages: Sequence[MessageSchema]) -> str:
 def _entity_rows(
     message: MessageSchema, structure: Structure, above: tuple[str, ...], versions: Versions
 ) -> Iterator[tuple[str, tuple[str, ...], int, int]]:
+    """Yield the entity type, attribute path and version range of each field that names an entity.
+
+    An *entity* is a topic, group, transactional id, producer or broker. `above` is the attribute
+    path of `structure`.
+    """
     for field in structure.fields:
         path = (*above, field.attribute)
-        carried = field.versions & versions
+        carrying_versions = field.versions & versions
         # Kafka's definitions mark topic names as entities, but not topic ids. Recognize the ids by
         # their type and field name.
         entity = "topicId" if (field.type, field.name) == ("uuid", "TopicId") else field.entity
-        if entity is not None and carried:
-            yield entity, path, carried.low, carried.high
-        elif field.structure and carried:
-            yield from _entity_rows(message, message.structures[field.type], path, carried)
+        if entity is not None and carrying_versions:
+            yield entity, path, carrying_versions.low, carrying_versions.high
+        elif field.structure and carrying_versions:
+            yield from _entity_rows(
+                message, message.structures[field.type], path, carrying_versions
+            )

@@ -42,6 +42,8 @@ def emit_reader(code: Code, message: MessageSchema, structure: Structure, flexib
 
 
 class _Reader:
+    """Emits the reader of one structure, for either its flexible or its classic versions."""
+
     def __init__(
         self, code: Code, message: MessageSchema, structure: Structure, flexible: bool
     ) -> None:
@@ -79,12 +81,12 @@ class _Reader:
         size = size_min(self.message, structure, self.flexible)
         if size == 0:
             raise SchemaError(f"{self.message.name}: {structure.name} can be empty")
-        claimed = "count" if size == 1 else f"count * {size}"
+        bytes_min_expression = "count" if size == 1 else f"count * {size}"
         with code.block(
             f"def {name}(data: Buffer, position: int, count: int, version: int,"
             f" pacer: Pacer | None) -> tuple[list[{structure.name}], int]:"
         ):
-            with code.block(f"if position + {claimed} > len(data):"):
+            with code.block(f"if position + {bytes_min_expression} > len(data):"):
                 code.add(f'raise count_fault("{structure.name}", count)')
             code.add(f"items: list[{structure.name}] = []")
             self._declare_locals()
@@ -120,6 +122,7 @@ class _Reader:
                 prefix_code = ""
             fixed_fields = []
             self._emit_variable_field(field, prefix_code)
+        # In a flexible version, the last unpack also reads the first byte of the number of tags.
         self._emit_fixed_fields(fixed_fields, None, "B" if self.flexible else "")
         if self.flexible:
             self._emit_tagged_fields()
@@ -130,6 +133,7 @@ class _Reader:
         """Emit code that unpacks `fields`, and the length prefix of the field that follows them."""
         target = "tags" if next_field is None else "n"
         for branch_line, run in branch_heads(runs_of(fields, next_field, self.versions)):
+            # `run.follows` is whether the versions of this branch carry `next_field`.
             branch_prefix_code = prefix_code if run.follows or next_field is None else ""
             if branch_line is None:
                 self._emit_version_branch(run.present, run.absent, branch_prefix_code, target)
@@ -149,6 +153,7 @@ class _Reader:
             self.code.add(f"{local_name(field)} = {default_literal(field)}")
 
     def _emit_unpack(self, fields: list[Field], prefix_code: str, target: str) -> None:
+        """Emit one read of fixed-size `fields`, and of a prefix into the variable `target`."""
         code = self.code
         codes = [FIXED_CODES[field.type] for field in fields]
         names = [local_name(field) for field in fields]
@@ -195,9 +200,10 @@ class _Reader:
                 with code.block("if n > 127:"):
                     code.add("n, position = long_uvarint(data, position, n)")
             with code.block("if n == 0:" if compact else "if n < 0:"):
-                strict = condition_of(field.nullable, field.versions & self.versions)
-                if strict is not None:
-                    with code.block(f"if not ({strict}):"):
+                # A field may allow null in only some of its versions.
+                nullable_condition = condition_of(field.nullable, field.versions & self.versions)
+                if nullable_condition is not None:
+                    with code.block(f"if not ({nullable_condition}):"):
                         code.add(f'raise null_fault("{label}")')
                 code.add(f"{name} = None")
             with code.block("else:"):
@@ -212,6 +218,7 @@ class _Reader:
             self._emit_content(field, name, compact)
 
     def _emit_content(self, field: Field, name: str, compact: bool) -> None:
+        """Emit code that reads a value that is not null. A `compact` length is the size plus 1."""
         code = self.code
         count = "n - 1" if compact else "n"
         if field.array:
@@ -219,17 +226,19 @@ class _Reader:
                 reader = function_name("read", field.type, self.flexible)
                 code.add(f"{name}, position = {reader}(data, position, {count}, version, pacer)")
                 return
-            shape = "compact_string" if field.type == "string" and compact else field.type
-            code.add(f"{name}, position = read_{shape}_array(data, position, {count}, pacer)")
+            element_kind = "compact_string" if field.type == "string" and compact else field.type
+            code.add(
+                f"{name}, position = read_{element_kind}_array(data, position, {count}, pacer)"
+            )
             return
         code.add(f"end = position + {count}")
-        piece = "data[position:end]"
+        slice_expression = "data[position:end]"
         if field.type == "string":
             with code.block("if pacer is not None:"):
                 code.add("pacer.before_text(end - position)")
-            code.add(f'{name} = str({piece}, "utf-8")')
+            code.add(f'{name} = str({slice_expression}, "utf-8")')
         elif field.type == "bytes":
-            code.add(f"{name} = bytes({piece})")
+            code.add(f"{name} = bytes({slice_expression})")
         else:
             code.add(f"{name} = memoryview(data)[position:end]")
         code.add("position = end")

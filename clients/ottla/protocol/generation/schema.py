@@ -41,6 +41,7 @@ FIXED_SIZES = {
     "uuid": 16,
 }
 SIZED_TYPES = ("string", "bytes", "records")
+"""The types whose values begin with a length."""
 
 ENTITY_TYPES = ("topicName", "groupId", "transactionalId", "producerId", "brokerId")
 """What a field can name, as `entityType` in Kafka's message definitions."""
@@ -82,10 +83,12 @@ class Field:
     array: bool
     versions: Versions
     nullable: Versions
+    """The versions in which the field may be null."""
     default: str | None
     """The default as the table writes it, or None if the type's zero value is the default."""
     tag: int | None
     ignorable: bool
+    """Whether encoding may drop the field's value in a version that lacks the field."""
     flexible: bool
     """Whether the field has a compact length in flexible versions. A request header's client id
     does not.
@@ -104,6 +107,7 @@ class Field:
 
     @property
     def fixed(self) -> bool:
+        """Whether the field has a fixed size on the wire."""
         return not self.array and self.type in FIXED_CODES
 
     @property
@@ -124,7 +128,7 @@ class Structure:
     @property
     def arguments(self) -> list[Field]:
         """The fields in the order of the class. `fields` has the order on the wire."""
-        return sorted(self.fields, key=lambda line: line.last)
+        return sorted(self.fields, key=lambda schema_field: schema_field.last)
 
 
 @dataclass(slots=True)
@@ -134,6 +138,7 @@ class MessageSchema:
     kind: Kind
     name: str
     key: int | None
+    """The API key, or None if the message has none."""
     versions: Versions
     flexible_from: int | None
     structures: dict[str, Structure]
@@ -166,10 +171,10 @@ def load_schemas(folder: Path) -> list[MessageSchema]:
 def parse_schemas(text: str, source: str) -> list[MessageSchema]:
     """Parse the messages of one table. Raises a SchemaError that names the wrong line."""
     messages: list[MessageSchema] = []
-    owners: list[
+    open_structures: list[
         tuple[int, Structure]
     ] = []  # (indentation of its fields, structure), outermost first
-    last: Field | None = None
+    previous_field: Field | None = None
     for number, line in enumerate(text.splitlines(), 1):
         content = line.partition("#")[0]
         words = content.split()
@@ -180,25 +185,25 @@ def parse_schemas(text: str, source: str) -> list[MessageSchema]:
             if indent == 0 and words[0] == "struct":
                 structure = Structure(words[1], _parse_versions(words[2], messages[-1].versions))
                 messages[-1].structures[words[1]] = structure
-                owners = [(2, structure)]
+                open_structures = [(2, structure)]
             elif indent == 0:
                 messages.append(_parse_message(words, source))
-                owners = [(2, messages[-1].root)]
+                open_structures = [(2, messages[-1].root)]
             else:
-                if indent > owners[-1][0]:
-                    if last is None or not last.structure:
+                if indent > open_structures[-1][0]:
+                    if previous_field is None or not previous_field.structure:
                         raise ValueError("only a structure has fields of its own")
-                    structure = Structure(last.type, last.versions)
-                    if last.type in messages[-1].structures:
-                        raise ValueError(f"{last.type} is defined twice")
-                    messages[-1].structures[last.type] = structure
-                    owners.append((indent, structure))
-                while indent < owners[-1][0]:
-                    owners.pop()
-                if indent != owners[-1][0]:
+                    structure = Structure(previous_field.type, previous_field.versions)
+                    if previous_field.type in messages[-1].structures:
+                        raise ValueError(f"{previous_field.type} is defined twice")
+                    messages[-1].structures[previous_field.type] = structure
+                    open_structures.append((indent, structure))
+                while indent < open_structures[-1][0]:
+                    open_structures.pop()
+                if indent != open_structures[-1][0]:
                     raise ValueError("this indentation belongs to no structure")
-                last = _parse_field(words, messages[-1].versions)
-                owners[-1][1].fields.append(last)
+                previous_field = _parse_field(words, messages[-1].versions)
+                open_structures[-1][1].fields.append(previous_field)
         except (ValueError, IndexError, KeyError) as error:
             raise SchemaError(f"{source}, line {number}: {error}") from error
     for message in messages:
@@ -247,6 +252,7 @@ def _parse_field(words: list[str], all_versions: Versions) -> Field:
         raise ValueError(f"unknown entity {entity!r}")
     null = options.get("null")
     if null is None:
+        # The range is empty, so no version allows null.
         nullable = Versions(1, 0)
     else:
         nullable = _parse_versions(null, all_versions) & versions if null else versions
@@ -273,25 +279,28 @@ def _resolve_structure_versions(message: MessageSchema) -> None:
     pending = [message.name]
     while pending:
         name = pending.pop()
-        for line in message.structures[name].fields:
-            where = f"{message.source}: {name}.{line.name}"
-            if line.tag is not None and (
-                message.flexible_from is None or line.versions.low < message.flexible_from
+        for schema_field in message.structures[name].fields:
+            where = f"{message.source}: {name}.{schema_field.name}"
+            if schema_field.tag is not None and (
+                message.flexible_from is None or schema_field.versions.low < message.flexible_from
             ):
                 raise SchemaError(f"{where}: tagged before the first flexible version")
-            if not line.structure:
+            if not schema_field.structure:
                 continue
-            if line.type not in message.structures:
-                raise SchemaError(f"{where}: unknown type {line.type}")
-            use = line.versions & uses[name]
-            known = uses.get(line.type)
-            hull = (
-                use
-                if known is None
-                else Versions(min(known.low, use.low), max(known.high, use.high))
+            if schema_field.type not in message.structures:
+                raise SchemaError(f"{where}: unknown type {schema_field.type}")
+            used_versions = schema_field.versions & uses[name]
+            earlier_versions = uses.get(schema_field.type)
+            covering_versions = (
+                used_versions
+                if earlier_versions is None
+                else Versions(
+                    min(earlier_versions.low, used_versions.low),
+                    max(earlier_versions.high, used_versions.high),
+                )
             )
-            if hull != known:
-                uses[line.type] = hull
-                pending.append(line.type)
+            if covering_versions != earlier_versions:
+                uses[schema_field.type] = covering_versions
+                pending.append(schema_field.type)
     for structure in message.structures.values():
         structure.versions = uses[structure.name]

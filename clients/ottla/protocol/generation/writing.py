@@ -45,6 +45,8 @@ def emit_writer(code: Code, message: MessageSchema, structure: Structure, flexib
 
 
 class _Writer:
+    """Emits the writer of one structure, for either its flexible or its classic versions."""
+
     def __init__(
         self, code: Code, message: MessageSchema, structure: Structure, flexible: bool
     ) -> None:
@@ -79,11 +81,11 @@ class _Writer:
         code.add()
 
     def _emit_fields(self) -> None:
-        before = len(self.code.lines)
+        lines_before = len(self.code.lines)
         for field in self.absent_fields:
             self._emit_absent_check(field)
         self._emit_body()
-        if len(self.code.lines) == before:  # these versions have no field
+        if len(self.code.lines) == lines_before:  # these versions have no field
             self.code.add("pass")
 
     def _emit_body(self) -> None:
@@ -107,16 +109,18 @@ class _Writer:
             self._emit_tagged_fields()
 
     def _emit_fixed_fields(self, fields: list[Field], tail: list[str]) -> None:
+        """Emit code that packs adjacent fixed-size fields. `tail` has further struct codes."""
         for branch_line, run in branch_heads(runs_of(fields, None, self.versions)):
             if branch_line is None:
                 self._emit_version_branch(run.present, run.absent, tail)
                 continue
-            before = len(self.code.lines)
+            lines_before = len(self.code.lines)
             with self.code.block(branch_line):
                 self._emit_version_branch(run.present, run.absent, tail)
-                if len(self.code.lines) == before + 1 and branch_line != "else:":
+                if len(self.code.lines) == lines_before + 1 and branch_line != "else:":
                     self.code.add("pass")
-            if len(self.code.lines) == before + 1:
+            # Remove an `else:` whose block is empty.
+            if len(self.code.lines) == lines_before + 1:
                 self.code.lines.pop()
 
     def _emit_version_branch(
@@ -147,22 +151,27 @@ class _Writer:
         return f"{self.structure.name}.{field.attribute}"
 
     def _emit_value(self, field: Field, source: str, out: str) -> None:
-        """Emit code that writes the length and the content of a field of variable size."""
+        """Emit code that writes the length and the content of a field of variable size.
+
+        `source` is the expression of the value, and `out` is the name of the target buffer.
+        """
         code = self.code
         compact = self.flexible and field.flexible
         if field.structure and not field.array:
             self._emit_nested_structure(field, source, out)
             return
-        known_set = field.tag is not None and default_literal(field) == "None"
-        if not field.nullable or known_set:
+        # A tagged field whose default is None is written only if it has a value.
+        is_never_none = field.tag is not None and default_literal(field) == "None"
+        if not field.nullable or is_never_none:
             self._emit_content(field, source, out, compact)
             return
         local = f"values_{field.attribute}"
         code.add(f"{local} = {source}")
         with code.block(f"if {local} is None:"):
-            strict = condition_of(field.nullable, field.versions & self.versions)
-            if strict is not None:
-                with code.block(f"if not ({strict}):"):
+            # A field may allow null in only some of its versions.
+            nullable_condition = condition_of(field.nullable, field.versions & self.versions)
+            if nullable_condition is not None:
+                with code.block(f"if not ({nullable_condition}):"):
                     code.add(f'raise null_value_fault("{self._field_label(field)}", version)')
             self._emit_null(field, out, compact)
         with code.block("else:"):
@@ -201,10 +210,12 @@ class _Writer:
                 )
                 code.add(f"{writer}({out}, {content}, version{parts}, pacer)")
             else:
-                shape = "compact_string" if field.type == "string" and compact else field.type
+                element_kind = (
+                    "compact_string" if field.type == "string" and compact else field.type
+                )
                 # One call of `struct` packs all numbers of an array, which needs no pause.
                 pacer = ", pacer" if field.type in ("string", "uuid") else ""
-                code.add(f"write_{shape}_array({out}, {content}{pacer})")
+                code.add(f"write_{element_kind}_array({out}, {content}{pacer})")
 
     def _emit_length(self, field: Field, length: str, out: str, compact: bool) -> None:
         code = self.code
@@ -226,6 +237,7 @@ class _Writer:
         if not field.nullable:
             code.add(f"{writer}({out}, ({source},), version{parts}, pacer)")
             return
+        # A nullable structure begins with one byte: -1 (255) for null, and otherwise 1.
         with code.block(f"if {source} is None:"):
             code.add(f"{out}.append(255)")
         with code.block("else:"):
@@ -267,6 +279,7 @@ class _Writer:
         code.add(f"write_tagged(out, {field.tag}, content)")
 
     def _tag_condition(self, field: Field) -> str:
+        """Return the expression that tests whether a tagged field must be written."""
         condition = condition_of(field.versions, self.versions)
         return (f"{condition} and " if condition else "") + _is_set_expression(field)
 
